@@ -12,7 +12,8 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
-import { allTables, migrate } from '../../packages/holdfast/src/admin/tables/index.ts'
+import { migrations } from '../../packages/holdfast/src/admin/tables/index.ts'
+import { migrate } from '../../packages/holdfast/src/store/migrations/migration-runner.ts'
 import { openRunFolder } from '../../test/support/run-folder.ts'
 import { etcdServer, natsServer, type Server } from '../../test/support/servers.ts'
 import { openStoreAt } from '../../test/support/store-at.ts'
@@ -131,7 +132,7 @@ async function lastSequence(url: string): Promise<number> {
 /** `handled` has no unique key on the id, so a message that is handled twice leaves two rows. */
 async function createTables(at: string, serial: string): Promise<void> {
   await using opened = openStoreAt(at)
-  await migrate(opened.store, allTables)
+  await migrate(opened.store, migrations)
   await opened.store.execute('create table sent (id text)')
   await opened.store.execute(
     `create table handled (position ${serial} primary key, group_name text, id text)`,

@@ -1,8 +1,6 @@
 /** The contract that leases, idempotency records and fences must satisfy on every store. */
 
-import { fenceTables } from '../../packages/holdfast/src/primitives/fence/tables.ts'
-import { idempotencyTables } from '../../packages/holdfast/src/primitives/idempotency/tables.ts'
-import { leaseTables } from '../../packages/holdfast/src/primitives/lease/tables.ts'
+import { migrations } from '../../packages/holdfast/src/admin/tables/index.ts'
 import { migrate } from '../../packages/holdfast/src/store/migrations/migration-runner.ts'
 import { describeFence } from './base/fence.ts'
 import type { BaseUnderTest } from './base/fixture.ts'
@@ -18,7 +16,7 @@ export function describeBaseContract(kit: TestKit, name: string, open: () => Pro
     let opened: BaseUnderTest
     kit.beforeEach(async () => {
       opened = await open()
-      await migrate(opened.store, [leaseTables, idempotencyTables, fenceTables])
+      await migrate(opened.store, migrations)
     })
     kit.afterEach(() => opened.close())
     const fixture: BaseUnderTest = {

@@ -6,7 +6,6 @@ import pg from 'pg'
 import { describe, expect, inject, it, onTestFinished } from 'vitest'
 import { startHoldfast } from '../../examples/food-delivery/holdfast/start.ts'
 import { createTables } from '../../examples/food-delivery/shared/schema.ts'
-import { queueTables } from '../../packages/holdfast/src/messaging/queue/tables.ts'
 import { tempFolder } from '../support/files.ts'
 import { storeQueue } from '../support/message-engines.ts'
 import { freshDatabase } from '../support/postgres.ts'
@@ -252,7 +251,7 @@ it('runs a service that starts before its database', async () => {
   onTestFinished(() => void proxy.close())
   url.host = `127.0.0.1:${(proxy.address() as AddressInfo).port}`
 
-  await using queue = await freshStore('sqlite', { tables: [queueTables] })
+  await using queue = await freshStore('sqlite')
   await using broker = storeQueue(queue.store, { partitions: 1 })
   const starting = startHoldfast('payment', {
     database: { kind: 'postgres', url: url.href },

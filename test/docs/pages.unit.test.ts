@@ -3,9 +3,9 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { expect, it } from 'vitest'
-import { allTables } from '../../packages/holdfast/src/admin/tables/index.ts'
+import { migrations } from '../../packages/holdfast/src/admin/tables/index.ts'
 import { failpointNames } from '../../packages/holdfast/src/core/diagnostics/failpoint-names.ts'
-import { printMigrations } from '../../packages/holdfast/src/store/migrations/migration-runner.ts'
+import { printMigrations } from '../../packages/holdfast/src/store/migrations/migration-sql.ts'
 import { postgres } from '../support/store-engines.ts'
 
 const root = fileURLToPath(new URL('../..', import.meta.url))
@@ -23,9 +23,9 @@ const never = (): never => {
 }
 const tables = [
   ...new Set(
-    printMigrations(postgres({ connect: never }), allTables).flatMap(
-      (statement) => /create table (?:if not exists )?"(\w+)"/.exec(statement)?.[1] ?? [],
-    ),
+    printMigrations(postgres({ connect: never }), migrations)
+      .split('\n')
+      .flatMap((statement) => /create table (?:if not exists )?"(\w+)"/.exec(statement)?.[1] ?? []),
   ),
 ]
 

@@ -6,9 +6,10 @@ import { fileURLToPath } from 'node:url'
 import { sql } from 'holdfast'
 import pg from 'pg'
 import { expect, it } from 'vitest'
-import { allTables, migrate } from '../../packages/holdfast/src/admin/tables/index.ts'
+import { migrations } from '../../packages/holdfast/src/admin/tables/index.ts'
 import { EncodedPayload } from '../../packages/holdfast/src/messaging/outbox/message.ts'
 import { acquireLease } from '../../packages/holdfast/src/primitives/lease/acquire.ts'
+import { migrate } from '../../packages/holdfast/src/store/migrations/migration-runner.ts'
 import { holdfast } from '../../packages/holdfast/test/cli/run.ts'
 import { deadLetters } from '../../packages/holdfast/test/messaging/dead-letters/dead-letters.ts'
 import { tempFolder } from '../support/files.ts'
@@ -35,7 +36,7 @@ function sqlOf(page: string): string[] {
 it('the grants in rights.md are enough for everything except migrate', async () => {
   await using database = await freshPool()
   const role = `app_${database.url.slice(-12)}`
-  await migrate(postgres(database.pool, { schema: 'holdfast' }), allTables)
+  await migrate(postgres(database.pool, { schema: 'holdfast' }), migrations)
   await database.pool.query(
     'revoke create on schema public from public; create table mine (id text primary key)',
   )

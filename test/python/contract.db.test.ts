@@ -9,7 +9,7 @@ import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
 import * as v from 'valibot'
 import { beforeAll, describe, expect, it, onTestFinished } from 'vitest'
-import { allTables } from '../../packages/holdfast/src/admin/tables/index.ts'
+import { migrations } from '../../packages/holdfast/src/admin/tables/index.ts'
 import { HoldfastError, isHoldfastError } from '../../packages/holdfast/src/core/errors/errors.ts'
 import { holdfast, type OwnTransaction } from '../../packages/holdfast/src/index.ts'
 import { EncodedPayload } from '../../packages/holdfast/src/messaging/outbox/message.ts'
@@ -216,7 +216,7 @@ it('finds the tables in another schema', async () => {
   await using peer = startPeer(database.url)
   const tables = { schema: 'My.É%s?"' }
   const store = postgres(database.pool, tables)
-  await migrate(store, allTables)
+  await migrate(store, migrations)
   for (const call of [
     'publish(db, "t", "e", 1, key="k", **tables)',
     'publish(db, "t", "e", 1, key="k", delay_ms=1, **tables)',

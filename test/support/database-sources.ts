@@ -1,18 +1,19 @@
 /**
- * Template databases. Migrating a database takes ten times as long as copying one, so each set of tables is
+ * Template databases. Migrating a database takes ten times as long as copying one, so each template is
  * migrated once per test run, by the first test that needs it.
  */
-import { createHash, randomBytes } from 'node:crypto'
+import { randomBytes } from 'node:crypto'
 import pg from 'pg'
-import { allTables, migrate, type TableSet } from '../../packages/holdfast/src/admin/tables/index.ts'
+import { migrations } from '../../packages/holdfast/src/admin/tables/index.ts'
+import { migrate } from '../../packages/holdfast/src/store/migrations/migration-runner.ts'
 import { DEFAULT_SCHEMA } from '../../packages/holdfast/src/store/migrations/private-schema.ts'
 import { postgres } from './store-engines.ts'
 
 /**
- * The initial contents of a test database. 'migrated' is the result of `hf.migrate()`. A list is the result of
- * `migrate(store, list)`, and 'all tables' stands for `allTables`.
+ * The initial contents of a test database. 'migrated' is the result of `hf.migrate()`. 'all tables' has the
+ * same tables in the search path.
  */
-export type Contents = 'empty' | 'migrated' | 'all tables' | readonly TableSet[]
+export type Contents = 'empty' | 'migrated' | 'all tables'
 
 export interface DatabaseSources {
   /** The superuser URL of the server. */
@@ -51,10 +52,8 @@ export async function templateOf(
   contents: Contents,
 ): Promise<string> {
   if (contents === 'empty') return 'template0'
-  const tables = typeof contents === 'string' ? allTables : contents
   const schema = contents === 'migrated' ? DEFAULT_SCHEMA : undefined
-  const key = JSON.stringify([schema, tables.map((set) => [set.capability, set.migrations.length])])
-  const name = prefix + createHash('sha256').update(key).digest('hex').slice(0, 12)
+  const name = prefix + (schema ?? 'public')
   if (ready.has(name)) return name
   await connected(url, async (server) => {
     await server.query('select pg_advisory_lock(hashtext($1))', [name])
@@ -62,7 +61,7 @@ export async function templateOf(
     await server.query(`create database ${name}_new template template0${strategy}`)
     const pool = new pg.Pool({ connectionString: databaseUrl(url, `${name}_new`) })
     try {
-      await migrate(postgres(pool, { schema }), tables)
+      await migrate(postgres(pool, { schema }), migrations)
     } finally {
       await pool.end()
     }

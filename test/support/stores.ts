@@ -1,6 +1,5 @@
 import type pg from 'pg'
-import { allTables } from '../../packages/holdfast/src/admin/tables/index.ts'
-import type { TableSet } from '../../packages/holdfast/src/store/migrations/migration-runner.ts'
+import { migrations } from '../../packages/holdfast/src/admin/tables/index.ts'
 import { migrate } from '../../packages/holdfast/src/store/migrations/migration-runner.ts'
 import type { Contents } from './database-sources.ts'
 import { tempFolder } from './files.ts'
@@ -10,14 +9,14 @@ import { openStoreAt, type StoreAt } from './store-at.ts'
 export const storeKinds = ['sqlite', 'postgres'] as const
 export type StoreKind = (typeof storeKinds)[number]
 
-/** Creates a database with `tables` and opens a store on it. Disposing of the result drops the database. */
+/** Creates a database and opens a store on it. Disposing of the result drops the database. */
 export async function freshStore(
   kind: StoreKind,
-  { tables = allTables, pool = {} }: { tables?: readonly TableSet[]; pool?: pg.PoolConfig } = {},
+  { isMigrated = true, pool = {} }: { isMigrated?: boolean; pool?: pg.PoolConfig } = {},
 ): Promise<StoreAt> {
-  const { at, drop, contents } = await freshPlace(kind, tables)
+  const { at, drop, contents } = await freshPlace(kind, isMigrated ? 'all tables' : 'empty')
   const opened = openStoreAt(at, pool)
-  if (contents === 'empty') await migrate(opened.store, tables)
+  if (isMigrated && contents === 'empty') await migrate(opened.store, migrations)
   return {
     ...opened,
     async [Symbol.asyncDispose]() {
@@ -33,10 +32,10 @@ interface Place {
   drop(): Promise<void>
 }
 
-async function freshPlace(kind: StoreKind, tables: readonly TableSet[]): Promise<Place> {
+async function freshPlace(kind: StoreKind, contents: Contents): Promise<Place> {
   if (kind === 'postgres') {
-    const { url, drop } = await freshDatabase(tables)
-    return { at: url, contents: tables, drop }
+    const { url, drop } = await freshDatabase(contents)
+    return { at: url, contents, drop }
   }
   const folder = tempFolder('store')
   return { at: folder.file('store.db'), contents: 'empty', drop: async () => folder.remove() }

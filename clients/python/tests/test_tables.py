@@ -4,10 +4,12 @@ import io
 import os
 import sqlite3
 import subprocess
+import sys
 import uuid
 from contextlib import closing, contextmanager
 from importlib import import_module
 from pkgutil import iter_modules
+from types import SimpleNamespace
 
 import psycopg
 import pytest
@@ -17,14 +19,14 @@ from alembic.migration import MigrationContext
 from alembic.operations import Operations
 from support import CLI, raises
 
-from holdfast_client import alembic, migrate
-from holdfast_client._migrate import definitions
+from holdfast_client import Event, alembic, check_fence, handle, migrate, publish
+from holdfast_client._migrate import SCHEMA_VERSION, definitions
 from holdfast_client.django import migrations
 
 CATALOG = {
     "sqlite3": [
         "select name, sql from sqlite_master where tbl_name like 'holdfast%'",
-        "select * from holdfast_revision",
+        "select * from holdfast_schema",
     ],
     "psycopg": [
         "select table_name, column_name, ordinal_position, data_type, is_nullable, column_default"
@@ -34,7 +36,7 @@ CATALOG = {
         "select indexdef from pg_indexes where schemaname = 'holdfast'",
         "select pg_get_constraintdef(oid) from pg_constraint where connamespace = 'holdfast'::regnamespace",
         "select pg_get_functiondef(oid) from pg_proc where pronamespace = 'holdfast'::regnamespace",
-        "select * from holdfast.holdfast_revision",
+        "select * from holdfast.holdfast_schema",
     ],
 }
 
@@ -101,14 +103,62 @@ def test_all_tools_create_the_same_tables(driver, places, tmp_path):
 def test_refuses_tables_that_are_too_new():
     with closing(sqlite3.connect(":memory:")) as db:
         migrate(db)
-        db.execute("update holdfast_revision set revision = 99")
+        db.execute("update holdfast_schema set version = 99")
         migrate(db)
-        db.execute("update holdfast_revision set readable_from = 99")
+        db.execute("update holdfast_schema set readable_from = 99")
         with raises("SCHEMA_REVISION"):
             migrate(db)
 
 
 def test_django_has_a_migration_for_the_newest_tables():
     newest = max(module.name for module in iter_modules(migrations.__path__))
-    revisions = sum(map(len, definitions(True, "holdfast")["capabilities"].values()))
-    assert import_module(f"{migrations.__name__}.{newest}").REVISIONS == revisions
+    versions = len(definitions(True, "holdfast")["versions"])
+    assert import_module(f"{migrations.__name__}.{newest}").VERSION == versions == SCHEMA_VERSION
+
+
+@pytest.mark.parametrize("driver", CATALOG)
+def test_writes_nothing_to_tables_that_are_too_new(driver, tmp_path):
+    with empty(driver, tmp_path) as (place, _), connect(driver, place) as db:
+        migrate(db)
+        prefix = "holdfast." if driver == "psycopg" else ""
+        db.execute(f"update {prefix}holdfast_schema set version = 2, readable_from = 2")
+        for write in (
+            lambda: publish(db, "t", "e", 1, key="k"),
+            lambda: handle(db, Event("t", "e", 1, "m"), print, consumer="c"),
+            lambda: check_fence(db, SimpleNamespace(name="n", token=1, holder="h")),
+        ):
+            with raises("SCHEMA_REVISION"):
+                write()
+        assert db.execute(f"select * from {prefix}holdfast_outbox").fetchall() == []
+
+
+def test_limits_the_wait_for_a_lock(tmp_path):
+    with empty("psycopg", tmp_path) as (place, _), connect("psycopg", place) as db:
+        db.execute("create schema holdfast")
+        db.commit()
+        with connect("psycopg", place) as other, raises("LOCK_TIMEOUT"):
+            other.execute("create table holdfast.holdfast_outbox ()")
+            migrate(db)
+
+
+@pytest.mark.parametrize("driver", CATALOG)
+def test_django_applies_the_printed_sql_twice(driver, places, tmp_path):
+    dialect = "sqlite" if driver == "sqlite3" else "postgres"
+    script = subprocess.check_output([*CLI, "migrate", "--print", "--dialect", dialect], text=True)
+    package = tmp_path / "shop" / "migrations"
+    package.mkdir(parents=True)
+    (package / "__init__.py").touch()
+    (package / "0001_holdfast.py").write_text(
+        "from django.db import migrations as m\n"
+        f"class Migration(m.Migration): operations = [m.RunSQL({script!r}, m.RunSQL.noop)]"
+    )
+    with empty(driver, tmp_path) as (place, engine):
+        url = engine.url
+        database = {"NAME": url.database, "HOST": url.host, "PORT": url.port, "USER": url.username}
+        backend = "sqlite3" if driver == "sqlite3" else "postgresql"
+        database.update(ENGINE=f"django.db.backends.{backend}", PASSWORD=url.password)
+        (tmp_path / "own.py").write_text(f"INSTALLED_APPS = ['shop']\nDATABASES = dict(default={database})")
+        for target in ("0001", "zero", "0001"):
+            command = [sys.executable, "-m", "django", "migrate", "shop", target, "--settings", "own"]
+            subprocess.run(command, cwd=tmp_path, check=True)
+        assert describe(driver, place) == describe(driver, places[driver])

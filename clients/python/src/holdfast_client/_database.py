@@ -98,6 +98,10 @@ class Database(ABC):
         """Obtains the connection, if the library connects lazily."""
         return
 
+    async def address(self) -> object:
+        """Returns a value that differs between PostgreSQL databases. Sends no statement."""
+        return object()
+
     async def flush(self) -> None:
         """Sends the writes that an ORM holds back."""
         return

@@ -73,6 +73,10 @@ class Psycopg(_Dbapi):
     def has_begun(self) -> bool:
         return self.given.info.transaction_status in (_IN_TRANSACTION, _IN_ERROR)
 
+    async def address(self) -> object:
+        info = self.given.info
+        return info.host, info.port, info.dbname
+
     def _cursor(self) -> Any:
         if is_from(self.given, "psycopg2"):
             return self.given.cursor()
@@ -94,6 +98,10 @@ class Asyncpg(Database):
 
     def has_begun(self) -> bool:
         return bool(self.given.is_in_transaction())
+
+    async def address(self) -> object:
+        """asyncpg does not tell its database, so each connection counts as another one."""
+        return id(self.given.get_settings()), self.given.get_server_pid()
 
     async def _execute(self, text: str, values: Sequence[object]) -> Rows:
         if values or text.startswith("select"):

@@ -6,6 +6,7 @@ from typing import Protocol
 
 from ._checks import check, is_count, is_name
 from ._database import DEFAULT_SCHEMA, Database
+from ._migrate import begin_write
 from .errors import StaleFenceError
 
 
@@ -30,7 +31,7 @@ async def check_fence(db: Database, /, lock: FencedLock, *, schema: str = DEFAUL
     check("check_fence", hasattr(lock, "token") or "pass the lock of `with client.lock(name) as lock`")
     resource, token, holder = lock.name, lock.token, lock.holder
     check("check_fence", is_name("name", resource, 500), is_count("token", token), is_name("holder", holder))
-    await db.join("check_fence")
+    await begin_write(db, "check_fence", schema)
     table = db.table(schema, "fence")
     # Update the row even if it already has this token. The update locks the row, so the lock's next holder
     # must wait for this transaction.

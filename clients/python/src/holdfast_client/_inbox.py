@@ -10,6 +10,7 @@ from typing import Any
 from ._checks import TEN_YEARS_MS, check, is_count, is_name
 from ._coroutines import finish
 from ._database import DEFAULT_SCHEMA, Database
+from ._migrate import begin_write
 from .errors import InvalidEventError
 
 EVENT_RETENTION_MS = 7 * 86_400_000
@@ -63,7 +64,7 @@ async def handle(
     check("handle", isinstance(event, Event) or "event must be an Event")
     check("handle", is_name("id", event.id, 400), is_name("topic", event.topic, 160))
     scope = consumer_scope(consumer)
-    await db.join("handle")
+    await begin_write(db, "handle", schema)
     async with db.savepoint():
         # A concurrent duplicate blocks on the primary key until this transaction ends.
         is_new = await db.run(

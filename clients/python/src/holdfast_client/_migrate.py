@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -13,23 +12,49 @@ from ._database import DEFAULT_SCHEMA, Database
 from .errors import MissingTablesError
 
 _SCHEMA_MARK = "@schema@"
-_LOCK_ID = 7165063410257821  # the same as in TypeScript
+SCHEMA_VERSION = 1
+_CHECKED_MAX = 1_000
+_checked: set[object] = set()
 
 
 async def migrate(db: Database, /, *, schema: str = DEFAULT_SCHEMA) -> None:
     """Creates or upgrades Holdfast's tables in your open transaction, as `holdfast migrate` does.
 
     It changes nothing if the tables are up to date. Raises MissingTablesError if they are too new.
+    On PostgreSQL, it raises LOCK_TIMEOUT after about a second if a table is locked. Run it again then.
     """
     tables = definitions(db.is_postgres, schema)
     await db.join("migrate")
-    if db.is_postgres:
-        await db.run(f"select pg_advisory_xact_lock({_LOCK_ID})")
-    for statement in tables["before"]:
-        await db.run(statement)
-    rows = await db.run(f"select capability, revision, readable_from from {db.table(schema, 'revision')}")
-    for statement in upgrade_statements(tables, {name: (found, oldest) for name, found, oldest in rows}):
-        await db.run(statement)
+    await db.run(tables["prelude"])
+    for statements in tables["versions"][await _read_version(db, schema) :]:
+        for statement in statements:
+            await db.run(statement)
+
+
+async def begin_write(db: Database, subject: str, schema: str) -> None:
+    """Joins the open transaction, and checks the schema version before the first write to this database."""
+    await db.join(subject)
+    key = (await db.address(), schema) if db.is_postgres else None
+    if key in _checked:
+        return
+    if key is None:
+        # SQLite does not wait for the write lock if a deferred transaction has already read.
+        await db.run(f"delete from {db.table(schema, 'schema')} where 0")
+    found = await _read_version(db, schema)
+    if found < SCHEMA_VERSION:
+        raise MissingTablesError(f"schema version {found} is too old; run your migrations")
+    if len(_checked) >= _CHECKED_MAX:
+        _checked.clear()
+    if key is not None:
+        _checked.add(key)
+
+
+async def _read_version(db: Database, schema: str) -> int:
+    rows = await db.run(f"select version, readable_from from {db.table(schema, 'schema')}")
+    found, readable_from = rows[0] if rows else (0, 0)
+    if readable_from > SCHEMA_VERSION:
+        raise MissingTablesError(f"schema version {found} is too new; upgrade holdfast-client")
+    return int(found)
 
 
 def definitions(is_postgres: bool, schema: str) -> Any:
@@ -37,15 +62,3 @@ def definitions(is_postgres: bool, schema: str) -> Any:
     check("migrate", is_plain or "schema must have 1 to 63 letters, digits or underscores")
     text = Path(__file__).with_name("tables.json").read_text("utf-8").replace(_SCHEMA_MARK, schema)
     return json.loads(text)["postgres" if is_postgres else "sqlite"]
-
-
-def upgrade_statements(tables: Any, installed: Mapping[str, tuple[int, int]]) -> Iterator[str]:
-    """`installed` has the revision of each capability, and the oldest revision that can use its tables."""
-    for capability, revisions in tables["capabilities"].items():
-        found, readable_from = installed.get(capability, (0, 0))
-        if readable_from > len(revisions):
-            raise MissingTablesError(f'the tables of "{capability}" are too new; upgrade holdfast-client')
-        for statements in revisions[found:]:
-            yield from statements
-    if not installed:
-        yield from tables["afterFirst"]

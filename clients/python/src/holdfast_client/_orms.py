@@ -28,6 +28,9 @@ class Django(Database):
         # TestCase wraps each test in a transaction. Django's own `durable=True` ignores that one too.
         return not all(getattr(block, "_from_testcase", False) for block in self.given.atomic_blocks)
 
+    async def address(self) -> object:
+        return self.given.alias, *(self.given.settings_dict[name] for name in ("HOST", "PORT", "NAME"))
+
     def release(self) -> None:
         """Does what Django does after a request. In the thread of a Thrift server, nothing else would."""
         if not self.given.in_atomic_block:
@@ -72,6 +75,9 @@ class SqlAlchemy(Database):
         dialect = (await self._connection()).dialect
         self.is_postgres = _is_postgres(dialect.name)
         self.placeholder = {"qmark": "?", "numeric_dollar": "$"}.get(dialect.paramstyle, "%s")
+
+    async def address(self) -> object:
+        return (await self._connection()).engine.url
 
     async def flush(self) -> None:
         if self._is_session:

@@ -11,6 +11,7 @@ from typing import Literal
 from ._checks import TEN_YEARS_MS, check, is_count, is_name, is_one_of
 from ._database import DEFAULT_SCHEMA, Database
 from ._json import encode_json, payload_invalid
+from ._migrate import begin_write
 from ._types import Json
 
 _OUTBOX = "default"
@@ -55,7 +56,7 @@ async def publish(
     )
     text = encode_json(f'event "{type}" of "{topic}"', {"type": type, "data": data}, max_payload_bytes)
     row = (_OUTBOX, _partition_of(key), message_id, topic, key, text, _headers(topic, headers))
-    await db.join("publish")
+    await begin_write(db, "publish", schema)
     # A Session's pending changes must lock their rows before the event gets its sequence number.
     await db.flush()
     if delay_ms > 0:

@@ -20,6 +20,7 @@ from ._coroutines import enter, settle, sleep
 from ._database import Database
 from ._driver_errors import code_of, is_retriable, store_error
 from ._inbox import Event, consumer_scope, handle, prune
+from ._migrate import begin_write
 from .errors import (
     HoldfastError,
     InvalidEventError,
@@ -192,7 +193,7 @@ class BaseService(Generic[Db, R]):
                 async with AsyncExitStack() as stack:
                     db = await lease.obtain(stack, self._connect, self._is_async)
                     async with db.transaction():
-                        await db.join("Service")
+                        await begin_write(db, "Service", self._schema)
                         return await work(db, lease.hand_over)
             except Exception as error:
                 # A pool can hand out a connection that has died. The pool has now discarded it.

@@ -6,7 +6,7 @@ from importlib import import_module
 
 from . import migrate
 from ._database import DEFAULT_SCHEMA
-from ._migrate import definitions, upgrade_statements
+from ._migrate import definitions
 
 __all__ = ["include_name", "upgrade"]
 
@@ -14,14 +14,14 @@ __all__ = ["include_name", "upgrade"]
 def upgrade(*, schema: str = DEFAULT_SCHEMA) -> None:
     """Creates or upgrades the tables. Call it in a revision, and in a new one after you upgrade Holdfast.
 
-    With `--sql`, Alembic cannot read the database, so the output is for a database without these tables.
+    With `--sql`, the output is that of `holdfast migrate --print`.
     """
     op = import_module("alembic.op")
     context = op.get_context()
     if not context.as_sql:
         return migrate(op.get_bind(), schema=schema)
     tables = definitions(context.dialect.name == "postgresql", schema)
-    for statement in (*tables["before"], *upgrade_statements(tables, {})):
+    for statement in (tables["prelude"], *(text for version in tables["versions"] for text in version)):
         context.impl.static_output(statement + ";")
 
 

@@ -54,7 +54,7 @@ class UnsupportedError(HoldfastError):
 
 
 class MissingTablesError(HoldfastError):
-    """Holdfast's tables do not exist, or have another revision. Run your migrations."""
+    """Holdfast's tables do not exist, or have another schema version. Run your migrations."""
 
     codes = ("SCHEMA_REVISION",)
 

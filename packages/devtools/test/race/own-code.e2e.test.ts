@@ -10,19 +10,15 @@ import { type Alteration, AlteredPool } from '../../../../test/support/altered-p
 import { fence, locksOn, readVersioned, updateVersioned } from '../../../../test/support/on-store.ts'
 import { type FreshPool, freshPool } from '../../../../test/support/postgres.ts'
 import { postgres } from '../../../../test/support/store-engines.ts'
+import { migrations } from '../../../holdfast/src/admin/tables/index.ts'
 import { testMessage } from '../../../holdfast/src/api/testing/index.ts'
 import { storeLocks } from '../../../holdfast/src/concurrency/lock/store/store-engine.ts'
-import { lockTables } from '../../../holdfast/src/concurrency/lock/store/tables.ts'
 import { holdfast as onPg } from '../../../holdfast/src/integrations/libraries/pg.ts'
 import { handleMessage } from '../../../holdfast/src/messaging/inbox/handle.ts'
 import { moveDue } from '../../../holdfast/src/messaging/outbox/relay/due-work.ts'
 import { park, storeRetry } from '../../../holdfast/src/messaging/outbox/relay/parking.ts'
 import type { ReadyRow } from '../../../holdfast/src/messaging/outbox/relay/relay-statements.ts'
-import { outboxTables } from '../../../holdfast/src/messaging/outbox/tables.ts'
-import { fenceTables } from '../../../holdfast/src/primitives/fence/tables.ts'
-import { idempotencyTables } from '../../../holdfast/src/primitives/idempotency/tables.ts'
 import { acquireAll, acquireLease } from '../../../holdfast/src/primitives/lease/acquire.ts'
-import { leaseTables } from '../../../holdfast/src/primitives/lease/tables.ts'
 import { migrate } from '../../../holdfast/src/store/migrations/migration-runner.ts'
 import { type Sql, sql } from '../../../holdfast/src/store/sql/sql.ts'
 import type { Store } from '../../../holdfast/src/store/store.ts'
@@ -40,7 +36,7 @@ let altered: AlteredPool
 beforeAll(async () => {
   db = await freshPool()
   altered = new AlteredPool(db.pool)
-  await migrate(postgres(db.pool), [leaseTables, idempotencyTables, fenceTables, lockTables, outboxTables])
+  await migrate(postgres(db.pool), migrations)
   await db.pool.query(`
     create table account (id text primary key, balance int not null, version bigint not null);
     create table keyless (like holdfast_idempotency_record);

@@ -1,7 +1,7 @@
 /** The front door: one object that connects Holdfast to the application's database library. */
 
 import * as v from 'valibot'
-import { allTables } from '../admin/tables/index.ts'
+import { migrations } from '../admin/tables/index.ts'
 import type { ContextCarrier } from '../core/context/carrier.ts'
 import type { Logger } from '../core/diagnostics/log.ts'
 import { checkArguments, isFunction, isObject } from '../core/validation/arguments.ts'
@@ -23,6 +23,7 @@ import { migrate } from '../store/migrations/migration-runner.ts'
 import { DEFAULT_SCHEMA } from '../store/migrations/private-schema.ts'
 import { applicationTx, refuseNesting } from '../store/orm/application-tx.ts'
 import type { TransactionOptions } from '../store/store.ts'
+import { requireSchema } from '../store/transaction/schema-check.ts'
 import { transactionEntries } from '../store/transaction/transaction-options.ts'
 import type { SagaContext } from '../workflows/saga/definition.ts'
 import { type AnyHoldfast, INTERNALS, type Internals, type WorkDefinition } from './internals.ts'
@@ -172,8 +173,11 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    */
   worker(definitions: readonly WorkDefinition[], options?: WorkerOptions): Worker
   /**
-   * Creates or upgrades Holdfast's schema and tables, in one transaction. Many processes can call it
-   * concurrently. The first migration grants nothing to other roles, even under default privileges. For your
+   * Creates or upgrades Holdfast's schema and tables. It has no time limit. If a table is locked, it waits about
+   * a second, lets the writers pass, and tries again.
+   *
+   * Many processes can call it concurrently.
+   * The first migration grants nothing to other roles, even under default privileges. For your
    * own migration tool, use `migrationSql` from `holdfast/admin`.
    *
    * @throws SCHEMA_REVISION if the tables are too new for this version
@@ -260,7 +264,7 @@ export function assembleHoldfast<Tx>(
 ): Holdfast<Tx> {
   const { log } = options
   const { schema = engine.dialect.name === 'postgres' ? DEFAULT_SCHEMA : undefined } = options
-  const store = createStore(engine, { schema, context: options.context })
+  const store = createStore(engine, { schema, context: options.context, checksSchema: true })
   const internals: Internals = {
     store,
     outbox: new Outbox(store, DEFAULT_OUTBOX, log),
@@ -288,13 +292,19 @@ export function assembleHoldfast<Tx>(
       refuseNesting('hf.transaction', store)
       return store.transaction(async (open) => work(applicationTx<Tx>(open)), {
         ...settings,
+        mayLackTables: true,
         application: true,
       })
     },
     once: (request, work, given) => once(internals, request, work, given) as never,
     worker: (definitions, given) => createWorker(internals, definitions, given),
     async migrate() {
-      await migrate(store, allTables)
+      await migrate(store, migrations, ({ state, ...fields }) => {
+        if (state === 'blocked')
+          log.warn('another session holds a lock that the migration needs; retrying', fields)
+        else log[state === 'started' ? 'debug' : 'info']('migrating', fields)
+      })
+      await requireSchema(store)
     },
     async close() {
       for (const close of [...internals.closers].reverse()) await close()

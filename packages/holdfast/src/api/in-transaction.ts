@@ -1,11 +1,12 @@
-import { callIn } from '../store/orm/call-in.ts'
+import { type CallOptions, callIn } from '../store/orm/call-in.ts'
 import type { AnyTransaction, Transaction } from '../store/store.ts'
 import { runSteps, type Steps } from '../store/transaction/steps.ts'
 import { type AnyHoldfast, internalsOf } from './internals.ts'
 
+type Options = Pick<CallOptions, 'hasCallback' | 'mayLackTables'>
+
 /**
- * Runs a function of the engines in the application's transaction `tx`. Set `hasCallback` if `body` calls
- * application code.
+ * Runs a function of the engines in the application's transaction `tx`.
  * @throws CONFIG_INVALID if `tx` is not an open transaction on the database of `hf`
  */
 export function inTransactionOf<T>(
@@ -13,9 +14,9 @@ export function inTransactionOf<T>(
   hf: AnyHoldfast,
   tx: unknown,
   body: (open: Transaction) => T | Promise<T>,
-  hasCallback = false,
+  options?: Options,
 ): Promise<T> {
-  return callIn(tx as AnyTransaction, { subject, store: internalsOf(subject, hf).store, hasCallback }, body)
+  return callIn(tx as AnyTransaction, { subject, store: internalsOf(subject, hf).store, ...options }, body)
 }
 
 /** Like `inTransactionOf`, but `steps` is a generator, so it can also run in a synchronous SQLite transaction. */
@@ -24,6 +25,7 @@ export function stepsOf<T>(
   hf: AnyHoldfast,
   tx: unknown,
   steps: (open: Transaction) => Steps<T>,
+  options?: Options,
 ): Promise<T> {
-  return inTransactionOf(subject, hf, tx, (open) => runSteps(steps(open)))
+  return inTransactionOf(subject, hf, tx, (open) => runSteps(steps(open)), options)
 }

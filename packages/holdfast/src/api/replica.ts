@@ -153,7 +153,7 @@ export function createReplica<Tx, const C extends Collections>(
       await local.identify(open)
       return write(local, open, { collection, record, given }, compute)
     }
-    return inTransactionOf(subject, hf, tx, body, true) as Promise<Change>
+    return inTransactionOf(subject, hf, tx, body, { hasCallback: true }) as Promise<Change>
   }
 
   return {

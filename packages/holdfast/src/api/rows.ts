@@ -17,6 +17,9 @@ import type { Holdfast } from './holdfast.ts'
 import { inTransactionOf, stepsOf } from './in-transaction.ts'
 import { type AnyHoldfast, internalsOf } from './internals.ts'
 
+/** These functions use only the application's tables, so they work without a migration. */
+const OWN_TABLES = { mayLackTables: true }
+
 /**
  * Locks the rows that match `where` until the transaction ends, and returns their current values. On
  * PostgreSQL this is `SELECT … FOR UPDATE`. SQLite locks the whole file.
@@ -37,7 +40,7 @@ export function lockRows<R extends object = Row, H extends AnyHoldfast = AnyHold
   where: Where,
   options?: LockRowsOptions,
 ): Promise<R[]> {
-  return inTransactionOf('lockRows', hf, tx, (open) => open.lockRows<R>(table, where, options))
+  return inTransactionOf('lockRows', hf, tx, (open) => open.lockRows<R>(table, where, options), OWN_TABLES)
 }
 
 /**
@@ -61,7 +64,7 @@ export function readVersioned<R extends object = Row, H extends AnyHoldfast = An
   key: Key,
   options?: VersionOptions,
 ): Promise<Versioned<R> | undefined> {
-  return stepsOf('readVersioned', hf, tx, (open) => readRow<R>(open, table, key, options))
+  return stepsOf('readVersioned', hf, tx, (open) => readRow<R>(open, table, key, options), OWN_TABLES)
 }
 
 /**
@@ -92,8 +95,12 @@ export function updateVersioned<Tx>(
   changes: Changes,
   options?: VersionOptions,
 ): Promise<Version> {
-  return stepsOf('updateVersioned', hf, tx, (open) =>
-    updateRow(open, table, key, asVersion(expected), changes, options),
+  return stepsOf(
+    'updateVersioned',
+    hf,
+    tx,
+    (open) => updateRow(open, table, key, asVersion(expected), changes, options),
+    OWN_TABLES,
   )
 }
 
@@ -121,5 +128,8 @@ export function mergeVersioned<R extends object = Row, H extends AnyHoldfast = A
   const { store } = internalsOf(subject, hf)
   checkArguments(subject, isObject('options', options))
   if (!('tx' in options)) return mergeIn(store, table, key, merge, options)
-  return inTransactionOf(subject, hf, options.tx, (open) => mergeIn(open, table, key, merge, options), true)
+  return inTransactionOf(subject, hf, options.tx, (open) => mergeIn(open, table, key, merge, options), {
+    ...OWN_TABLES,
+    hasCallback: true,
+  })
 }

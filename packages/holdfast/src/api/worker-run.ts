@@ -7,12 +7,11 @@ import { pruneInbox } from '../messaging/inbox/consumer.ts'
 import { CONSUMER_TTL_MS } from '../messaging/inbox/consumer-options.ts'
 import { RELAY_TTL_MS } from '../messaging/outbox/relay/relay-options.ts'
 import { createQueue, type WorkerQueue } from '../messaging/queue/store-queue.ts'
-import { queueTables } from '../messaging/queue/tables.ts'
 import { type Background, background } from '../primitives/worker/background.ts'
 import { every } from '../primitives/worker/every.ts'
 import { type GroupHealth, healthOfParts } from '../primitives/worker/group.ts'
 import { runTogether } from '../primitives/worker/run-together.ts'
-import { requireRevision } from '../store/migrations/migration-runner.ts'
+import { requireSchema } from '../store/transaction/schema-check.ts'
 import { purgeEnded } from '../workflows/saga/runner/retention.ts'
 import { SagaRunner } from '../workflows/saga/runner/runner.ts'
 import { pruneParticipants } from './barriers.ts'
@@ -86,11 +85,7 @@ export class WorkerRun {
       async (life) => {
         await previous?.catch(() => {})
         // The other parts start after this check, so that missing tables or a late database are logged once.
-        await store.transaction((tx) => requireRevision(tx, queueTables), {
-          readOnly: true,
-          timeoutMs: 5_000,
-          signal: life.stopping,
-        })
+        await requireSchema(store, { timeoutMs: 5_000, signal: life.stopping })
         for (const [name, part] of others) this.#setPart(name, part)
         await runTogether(
           life,
@@ -173,6 +168,7 @@ export class WorkerRun {
         return undefined
       return stats.reduce((sum, s) => sum + s.handled + s.duplicates + s.retries + s.deadLetters, 0)
     }
+    if (this.#owner.store.schemaCheck.state !== 'passed') await requireSchema(this.#owner.store)
     const before = progress()
     if (await hasDueWork(this.#owner, this.#all)) return undefined
     return before === progress() ? before : undefined

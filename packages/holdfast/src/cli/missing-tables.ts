@@ -1,22 +1,26 @@
-import type { TableSet } from '../store/migrations/migration-runner.ts'
+import { migrations } from '../admin/tables/index.ts'
+import { buildDdl, namesOf } from '../store/migrations/ddl.ts'
 import { compileSql, sql } from '../store/sql/sql.ts'
 import type { Store } from '../store/store.ts'
+import { findSchemaVersion } from '../store/transaction/schema-check.ts'
 
-/** Returns the names of all tables in a table set, without the prefix. Runs no SQL. */
-export function tableNamesOf({ migrations }: TableSet, dialect: 'sqlite' | 'postgres'): string[] {
+/** Describes the tables that were installed but no longer exist, for example after an incomplete restore. */
+export async function findDroppedTables(store: Store): Promise<string[]> {
+  // Tables of another version may have other names.
+  if ((await findSchemaVersion(store)).state !== 'current') return []
   const names = new Set<string>()
-  for (const { statements } of migrations) {
-    const table = (name: string): string => {
-      names.add(name)
-      return name
-    }
-    statements[dialect]({ table, index: (name) => name, nameOf: (name) => name })
+  const table = (name: string): string => {
+    names.add(name)
+    return name
   }
-  return [...names]
+  for (const { statements } of migrations) buildDdl(store, statements, { ...namesOf(store), table })
+  return (await missingTables(store, [...names])).map(
+    (name) => `${name} is missing, although the database was migrated`,
+  )
 }
 
 /** Checks which of the tables do not exist, and returns their names with the prefix. */
-export async function missingTables(store: Store, names: readonly string[]): Promise<string[]> {
+async function missingTables(store: Store, names: readonly string[]): Promise<string[]> {
   if (store.dialect.name === 'sqlite') {
     const rows = await store.read<{ name: string }>("select name from sqlite_master where type = 'table'")
     const present = new Set(rows.map((row) => row.name))

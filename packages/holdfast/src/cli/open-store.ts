@@ -2,7 +2,6 @@ import { existsSync, readFileSync, statSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { parseEnv } from 'node:util'
 import { readDatabase } from '../admin/api/queries/database.ts'
-import { allTables } from '../admin/tables/index.ts'
 import { isHoldfastError } from '../core/errors/errors.ts'
 import { createStore } from '../store/create-store.ts'
 import { DEFAULT_SCHEMA } from '../store/migrations/private-schema.ts'
@@ -11,12 +10,12 @@ import { PostgresEngine } from '../store/postgres/postgres-engine.ts'
 import { sql } from '../store/sql/sql.ts'
 import { SqliteEngine } from '../store/sqlite/sqlite-engine.ts'
 import type { Store } from '../store/store.ts'
+import { requireSchema } from '../store/transaction/schema-check.ts'
 import { CliError, usageError } from './cli-error.ts'
 import { EXIT, hasFlag, type Invocation, type OptionSpec, textValue } from './command.ts'
 import { CONFIG_OPTION, type Config, findConfig, withConfig } from './config.ts'
 import type { Io } from './io.ts'
 import { loadDriver } from './load-driver.ts'
-import { checkInstalledRevisions } from './revisions.ts'
 import { loadSqlite } from './sqlite-driver.ts'
 import { terminalText } from './terminal-text.ts'
 
@@ -62,21 +61,21 @@ const CONNECT_MS = 8_000
  * unless `isNamed` says that the command's own output does.
  * @throws CliError if the address is invalid or the driver is missing
  * @throws CliError if the SQLite file does not exist, unless `create` is set
- * @throws SCHEMA_REVISION if tables are too old or too new for this version, unless `anyRevision` is set
+ * @throws SCHEMA_REVISION if tables are too old or too new for this version, unless `anyVersion` is set
  */
 export async function withStore<T>(
   invocation: Invocation,
   use: (opened: OpenedStore) => Promise<T>,
   {
     create = false,
-    anyRevision = false,
+    anyVersion = false,
     maxPool = POOL_MAX,
     mayBeDown = false,
     isNamed = false,
   }: {
     isNamed?: boolean
     create?: boolean
-    anyRevision?: boolean
+    anyVersion?: boolean
     maxPool?: number
     mayBeDown?: boolean
   } = {},
@@ -84,7 +83,12 @@ export async function withStore<T>(
   const checked = async (opened: OpenedStore): Promise<T> => {
     if (!isNamed && !hasFlag(invocation, 'json'))
       invocation.io.err(terminalText([opened.label], invocation.io))
-    if (!anyRevision) await checkInstalledRevisions(opened.store, allTables)
+    opened.store.schemaCheck.state = anyVersion ? 'passed' : 'due'
+    if (!anyVersion)
+      await requireSchema(opened.store).catch((error: unknown) => {
+        // Some commands work without tables, or wait for them.
+        if (!isHoldfastError(error, 'SCHEMA_REVISION') || error.details.found !== 0) throw error
+      })
     return use(opened)
   }
   const file = configFile(invocation)
@@ -155,12 +159,15 @@ export async function openStoreAt(
 
 /** Calls `use` with a store that has the right dialect and table names, without connecting it. */
 export async function withUnconnectedStore<T>(invocation: Invocation, use: (store: Store) => T): Promise<T> {
-  const file = configFile(invocation)
+  const dialect = textValue(invocation, 'dialect')
+  if (dialect !== undefined && dialect !== 'postgres' && dialect !== 'sqlite')
+    throw usageError('--dialect must be postgres or sqlite')
+  const file = dialect === undefined ? configFile(invocation) : undefined
   if (file !== undefined) return withConfig(file, async ({ internals }) => use(internals.store))
   const never = (): never => {
     throw new Error('this store only generates SQL and cannot connect')
   }
-  if (storeAddress(withApplicationAddress(invocation)).kind === 'postgres')
+  if ((dialect ?? storeAddress(withApplicationAddress(invocation)).kind) === 'postgres')
     return use(
       createStore(new PostgresEngine({ connect: never }), {
         schema: givenSchema(invocation) ?? DEFAULT_SCHEMA,
@@ -249,7 +256,7 @@ async function findSchema(probe: Store): Promise<string> {
   await using store = probe
   const rows = await store.read<{ name: string }>(
     sql`select nspname::text as name from pg_class c join pg_namespace n on n.oid = relnamespace
-      where relname = ${store.tableName('revision')} and relkind = 'r' order by 1`,
+      where relname = ${store.tableName('schema')} and relkind = 'r' order by 1`,
   )
   const names = rows.map(({ name }) => name)
   if (names.length <= 1) return names[0] ?? DEFAULT_SCHEMA

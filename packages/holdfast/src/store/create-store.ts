@@ -13,6 +13,8 @@ import { runTransaction } from './transaction/run-transaction.ts'
 export interface StoreOptions {
   /** The schema that holds Holdfast's tables. Default: none, which means the connection's search path. */
   readonly schema?: string | undefined
+  /** If true, the store checks the schema version before its first write. */
+  readonly checksSchema?: boolean | undefined
   readonly clock?: Clock | undefined
   readonly context?: ContextCarrier | undefined
 }
@@ -32,6 +34,7 @@ export function createStore(engine: Engine, options: StoreOptions = {}): Store {
     dialect: engine.dialect,
     clock,
     schema,
+    schemaCheck: { state: options.checksSchema ? 'due' : 'passed' },
     context: options.context,
     table(name) {
       let table = tables.get(name)

@@ -38,6 +38,8 @@ export interface TransactionOptions {
    * library then opens the transaction, and `applicationTx` returns the library's object.
    */
   readonly application?: boolean | undefined
+  /** True if the transaction runs whatever the schema version is. Public functions in it still check that. */
+  readonly mayLackTables?: boolean | undefined
 }
 
 /** Runs transactions on one database. `createStore` builds it from an engine. */
@@ -46,6 +48,8 @@ export interface Store extends AsyncDisposable {
   readonly clock: Clock
   /** The PostgreSQL schema of Holdfast's tables. Undefined if the search path decides, and on SQLite. */
   readonly schema: string | undefined
+  /** See transaction/schema-check.ts. */
+  readonly schemaCheck: { state: 'due' | 'failed' | 'passed' }
   /** Carries the application's async context with messages and sagas. */
   readonly context?: ContextCarrier | undefined
   /** Returns the quoted name of one of Holdfast's tables, with its schema and prefix. */

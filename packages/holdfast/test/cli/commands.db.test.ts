@@ -46,7 +46,7 @@ describe.each(Object.entries(stores))('on %s', (kind, fresh) => {
     expect(outcomes.map((o) => [o.code, o.err])).toEqual(outcomes.map(() => [0, '']))
     const steps = outcomes.map((o) => o.json().steps.length).sort()
     expect(steps.slice(0, 2)).toEqual([0, 0])
-    expect(steps[2]).toBeGreaterThan(5)
+    expect(steps[2]).toBe(1)
     const again = await holdfast(['migrate', '--dry-run', '--store', store])
     expect([again.code, again.out]).toEqual([0, expect.stringMatching(/up to date/)])
   })
@@ -57,7 +57,7 @@ describe.each(Object.entries(stores))('on %s', (kind, fresh) => {
     const { findings, ok } = json()
     expect(ok).toBe(true)
     expect(findings.filter((f: { level: string }) => f.level === 'problem')).toEqual([])
-    expect(findings).toContainEqual({ check: 'schema-outbox', level: 'ok', found: 'outbox: revision 1 of 1' })
+    expect(findings).toContainEqual({ check: 'schema', level: 'ok', found: 'schema version 1 of 1' })
   })
 
   it('status shows an empty store', async () => {
@@ -93,7 +93,7 @@ describe.each(Object.entries(stores))('on %s', (kind, fresh) => {
 
   it('rejects tables that only a newer version can use', async () => {
     const { argv, run } = await migrated()
-    const newer = `update holdfast_revision set revision = 99, readable_from = 99 where capability = 'saga'`
+    const newer = `update holdfast_schema set version = 99, readable_from = 99`
     await run(newer)
     for (const command of [
       'status',
@@ -110,11 +110,11 @@ describe.each(Object.entries(stores))('on %s', (kind, fresh) => {
       expect([command, code, err]).toEqual([
         command,
         1,
-        expect.stringMatching(/"saga" have revision 99, which/),
+        expect.stringMatching(/have schema version 99, which/),
       ])
     }
     const doctor = await holdfast(['doctor', ...argv])
-    expect([doctor.code, doctor.out]).toEqual([1, expect.stringMatching(/PROBLEM .*saga: revision 99 of 1/)])
+    expect([doctor.code, doctor.out]).toEqual([1, expect.stringMatching(/PROBLEM .*schema version 99 of 1/)])
   })
 
   it('reports dropped tables instead of an empty backlog', async () => {
@@ -126,8 +126,8 @@ describe.each(Object.entries(stores))('on %s', (kind, fresh) => {
         command,
         1,
         [
-          expect.stringMatching(/^outbox: holdfast_outbox is missing/),
-          expect.stringMatching(/^saga: holdfast_saga_flow is missing/),
+          expect.stringMatching(/^holdfast_outbox is missing/),
+          expect.stringMatching(/^holdfast_saga_flow is missing/),
         ],
       ])
     }
@@ -136,23 +136,13 @@ describe.each(Object.entries(stores))('on %s', (kind, fresh) => {
       1,
       expect.stringMatching(/PROBLEM .*holdfast_outbox is missing/),
     ])
-    await run(`delete from holdfast_revision where capability = 'outbox'`)
-    expect((await holdfast(['status', ...argv, '--json'])).json().problems).toHaveLength(1)
   })
 
-  it('migrate --diff prints the missing tables', async () => {
-    const { argv, run } = await migrated()
-    await run(`drop table holdfast_fence; delete from holdfast_revision where capability = 'fence'`)
-    const { out } = await holdfast(['migrate', '--diff', ...argv])
-    expect(out.match(/create table/g)).toHaveLength(1)
-    await run(out)
-    expect((await holdfast(['migrate', '--diff', ...argv])).out).toBe('-- nothing to migrate\n')
-  })
-
-  it('migrate --print prints SQL that creates the same tables', async () => {
+  it('migrate --print prints SQL that creates the same tables, and can run twice', async () => {
     const empty = await fresh()
     try {
-      const { out } = await holdfast(['migrate', '--print', '--store', store])
+      const { out } = await holdfast(['migrate', '--print', '--dialect', kind])
+      await runScript(empty.url, out)
       await runScript(empty.url, out)
       const { code, json } = await holdfast(['migrate', '--dry-run', '--json', '--store', empty.url])
       expect(code).toBe(0)

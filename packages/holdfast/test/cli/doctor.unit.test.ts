@@ -1,11 +1,10 @@
 import { describe, expect, it } from 'vitest'
 import { judgeClock } from '../../src/cli/doctor/clock-difference.ts'
 import { judgePostgres } from '../../src/cli/doctor/judge-postgres.ts'
-import { judgeRevisions } from '../../src/cli/doctor/judge-revisions.ts'
 import type { PostgresFacts, TableFacts } from '../../src/cli/doctor/postgres-facts.ts'
 import { judgeProxy } from '../../src/cli/doctor/proxy.ts'
 import { judgeSqlite, type SqliteFacts } from '../../src/cli/doctor/sqlite-findings.ts'
-import { stateOf } from '../../src/cli/revisions.ts'
+import { stateOf } from '../../src/store/transaction/schema-check.ts'
 
 const SETTINGS = {
   autovacuum: 'on',
@@ -96,8 +95,8 @@ describe('doctor on PostgreSQL', () => {
     expect(with98.find((f) => f.check === 'connections')?.level).toBe('problem')
   })
 
-  it('requires only read access to the revision table', () => {
-    const facts = table({ name: 'holdfast_revision', missingRights: ['insert', 'update', 'delete'] })
+  it('requires only read access to the schema version', () => {
+    const facts = table({ name: 'holdfast_schema', missingRights: ['insert', 'update', 'delete'] })
     expect(judgePostgres({ ...HEALTHY, ...facts }, PLAN).filter((f) => f.level !== 'ok')).toEqual([])
   })
 
@@ -142,7 +141,7 @@ describe('doctor on SQLite', () => {
   })
 })
 
-describe('doctor on clocks and revisions', () => {
+describe('doctor on clocks and versions', () => {
   it.each([
     [{ differenceMs: 400, errorMs: 1 }, 'ok'],
     [{ differenceMs: -5_000, errorMs: 1 }, 'warning'],
@@ -158,14 +157,7 @@ describe('doctor on clocks and revisions', () => {
     [3, 2, 2, 'newer'],
     [3, 2, 3, 'unreadable'],
     [Number.NaN, 2, 1, 'unreadable'],
-  ])('classifies revision %i (expected %i, readable from %i) as %s', (found, needed, readableFrom, state) => {
+  ])('classifies version %i (expected %i, readable from %i) as %s', (found, needed, readableFrom, state) => {
     expect(stateOf(found, needed, readableFrom)).toBe(state)
-  })
-
-  it('reports missing tables as a problem only if all are missing', () => {
-    const store = { capability: 'store', found: 1, needed: 1, state: 'current' } as const
-    const outbox = { capability: 'outbox', found: 0, needed: 1, state: 'missing' } as const
-    expect(judgeRevisions([store, outbox]).map((f) => f.level)).toEqual(['ok', 'note'])
-    expect(judgeRevisions([outbox]).map((f) => f.level)).toEqual(['problem'])
   })
 })

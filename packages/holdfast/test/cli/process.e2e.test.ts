@@ -20,7 +20,7 @@ const run = (args: readonly string[], options: ProcessOptions = {}) =>
 
 it('prints only the result, without warnings', async () => {
   const migrated = await run(['migrate', '--store', store])
-  expect(migrated).toEqual({ code: 0, out: expect.stringMatching(/outbox: revision 1/), err: '' })
+  expect(migrated).toEqual({ code: 0, out: expect.stringMatching(/version 1/), err: '' })
   const { code, out, err } = await run(['status', '--json'], { env: { HOLDFAST_STORE: store } })
   expect({ code, err }).toEqual({ code: 0, err: '' })
   expect(out.trim().split('\n')).toHaveLength(1)

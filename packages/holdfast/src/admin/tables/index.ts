@@ -1,14 +1,4 @@
-/**
- * Lists all of Holdfast's tables. Each part defines its tables in its own `tables.ts`.
- *
- * To add a column:
- * 1. Open the part's `tables.ts`, for example `src/messaging/outbox/tables.ts`.
- * 2. Append an entry to `migrations`, with the next `revision` and an `alter table` statement for each
- *    database. Never edit an existing entry.
- * 3. Keep the previous `readableFrom` if older code still works. Otherwise set it to the new revision.
- * 4. Run `npm test -- test/admin/tables`, and commit the SQL files that the test records.
- * 5. Update the documentation, as listed in docs/contributing/migrations.md.
- */
+/** Lists the versions of Holdfast's schema. To change a table, see docs/contributing/migrations.md. */
 
 import { lockTables } from '../../concurrency/lock/store/tables.ts'
 import { idTables } from '../../id/tables.ts'
@@ -21,12 +11,12 @@ import { idempotencyTables } from '../../primitives/idempotency/tables.ts'
 import { leaseTables } from '../../primitives/lease/tables.ts'
 import { replicaTables } from '../../replication/replica/tables.ts'
 import { auditTables } from '../../store/migrations/audit-tables.ts'
-import type { TableSet } from '../../store/migrations/migration-runner.ts'
+import type { Migration } from '../../store/migrations/migration-sql.ts'
 import { sagaTables } from '../../workflows/saga/journal/tables.ts'
 import { twoPhaseTables } from '../../workflows/two-phase/tables.ts'
 
-/** All of Holdfast's tables, in creation order. `hf.migrate` creates them. */
-export const allTables: readonly TableSet[] = [
+/** The tables of version 1, in creation order. Each part defines them in its own `tables.ts`. */
+const FIRST_TABLES = [
   leaseTables,
   idempotencyTables,
   fenceTables,
@@ -42,5 +32,10 @@ export const allTables: readonly TableSet[] = [
   auditTables,
 ]
 
-export { diffMigrations, migrate, type TableSet } from '../../store/migrations/migration-runner.ts'
-export { deadLetterTables, lockTables, outboxTables }
+export const migrations: readonly Migration[] = [
+  {
+    version: 1,
+    readableFrom: 1,
+    statements: (...given) => FIRST_TABLES.flatMap((tables) => tables(...given)),
+  },
+]

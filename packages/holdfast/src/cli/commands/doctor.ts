@@ -1,5 +1,4 @@
 import { readUnattended } from '../../admin/api/queries/unattended.ts'
-import { allTables } from '../../admin/tables/index.ts'
 import { parseAge } from '../age.ts'
 import { type Command, EXIT, hasFlag, type Invocation, textValue } from '../command.ts'
 import { judgeClock, measureClock } from '../doctor/clock-difference.ts'
@@ -7,14 +6,13 @@ import type { DoctorFinding } from '../doctor/finding.ts'
 import { note } from '../doctor/finding.ts'
 import { findFutureRows } from '../doctor/future-rows.ts'
 import { judgePostgres } from '../doctor/judge-postgres.ts'
-import { judgeDroppedTables, judgeRevisions } from '../doctor/judge-revisions.ts'
+import { judgeSchema } from '../doctor/judge-schema.ts'
 import { readPostgresFacts } from '../doctor/postgres-facts.ts'
 import { judgeProxy, readProxyFacts } from '../doctor/proxy.ts'
 import { judgeSagas, readSagaFacts } from '../doctor/sagas.ts'
 import { judgeSqlite, readSqliteFacts } from '../doctor/sqlite-findings.ts'
 import { judgeUnattended } from '../doctor/unattended.ts'
 import { type OpenedStore, STORE_OPTIONS, withStore } from '../open-store.ts'
-import { findDroppedTables, readRevisions } from '../revisions.ts'
 import { wholeNumber } from '../whole-number.ts'
 
 /** The default lease duration of a relay. No other worker has a shorter default. */
@@ -70,7 +68,7 @@ export const doctorCommand: Command = {
           data: { store: opened.label, ok: exitCode === EXIT.ok, findings },
         }
       },
-      { anyRevision: true, isNamed: true },
+      { anyVersion: true, isNamed: true },
     )
   },
 }
@@ -78,17 +76,13 @@ export const doctorCommand: Command = {
 async function examine(opened: OpenedStore, plan: Plan): Promise<DoctorFinding[]> {
   const { store } = opened
   // Query the store before the raw pool, because the store has clearer errors for a failed connection.
-  const found = await readRevisions(store, allTables)
-  const revisions = [
-    ...judgeRevisions(found),
-    ...judgeDroppedTables(await findDroppedTables(store, allTables, found)),
-  ]
+  const schema = await judgeSchema(store)
   const clock = [judgeClock(await measureClock(store)), ...(await findFutureRows(store))]
   const unattended = judgeUnattended(await readUnattended(store))
   const sagas = judgeSagas(await readSagaFacts(store))
   if (opened.kind === 'sqlite') {
     return [
-      ...revisions,
+      ...schema,
       ...clock,
       ...unattended,
       ...sagas,
@@ -104,7 +98,7 @@ async function examine(opened: OpenedStore, plan: Plan): Promise<DoctorFinding[]
         )
       : judgeProxy(await readProxyFacts(opened.pool))
   const facts = await readPostgresFacts(store)
-  return [...revisions, ...clock, ...unattended, ...sagas, proxy, ...judgePostgres(facts, plan)]
+  return [...schema, ...clock, ...unattended, ...sagas, proxy, ...judgePostgres(facts, plan)]
 }
 
 interface Plan {

@@ -1,29 +1,33 @@
-import { allTables, diffMigrations, type TableSet } from '../../admin/tables/index.ts'
-import { HoldfastError } from '../../core/errors/errors.ts'
-import {
-  type MigrationStep,
-  migrate,
-  planMigration,
-  printMigrations,
-} from '../../store/migrations/migration-runner.ts'
-import type { Store } from '../../store/store.ts'
+import { migrations } from '../../admin/tables/index.ts'
+import { printAge } from '../../core/text/print-age.ts'
+import { type MigrationProgress, migrate, pendingSteps } from '../../store/migrations/migration-runner.ts'
+import { printMigrations } from '../../store/migrations/migration-sql.ts'
 import { usageError } from '../cli-error.ts'
-import { type Command, EXIT, hasFlag, type Report } from '../command.ts'
+import { type Command, EXIT, hasFlag, type Invocation } from '../command.ts'
+import { findDroppedTables } from '../missing-tables.ts'
 import { STORE_OPTIONS, withStore, withUnconnectedStore } from '../open-store.ts'
-import { describeDroppedTables, findDroppedTables, type Revision, readRevisions } from '../revisions.ts'
-import { splitLines } from '../terminal-text.ts'
+import { splitLines, terminalText } from '../terminal-text.ts'
 
 export const migrateCommand: Command = {
   name: 'migrate',
-  summary: "create Holdfast's tables, or upgrade them to the newest revision",
+  summary: "create Holdfast's tables, or upgrade them to the newest version",
   description: [
-    'Runs in one transaction. If several processes run it concurrently, only one of them migrates.',
+    'Has no time limit. If a table is locked, it waits about a second, lets the writers pass, and tries again.',
+    'If several processes run it concurrently, only one of them migrates.',
     "This is the only command whose database role needs the privilege to create Holdfast's tables.",
   ].join('\n'),
   options: {
     ...STORE_OPTIONS,
-    diff: { type: 'boolean', summary: 'print the SQL that would migrate this database, and change nothing' },
-    print: { type: 'boolean', summary: 'print the SQL for an empty database; does not connect' },
+    print: { type: 'boolean', summary: 'print SQL that upgrades any schema version; does not connect' },
+    dialect: {
+      type: 'string',
+      value: 'NAME',
+      summary: 'with --print: postgres or sqlite, instead of a store',
+    },
+    'outside-transaction': {
+      type: 'boolean',
+      summary: 'with --print: print the steps that cannot run in a transaction',
+    },
     'dry-run': { type: 'boolean', summary: 'list the pending migrations, and change nothing' },
   },
   examples: [
@@ -34,7 +38,7 @@ export const migrateCommand: Command = {
       does: 'use another PostgreSQL schema than holdfast',
     },
     {
-      line: 'holdfast migrate --store postgres://db/shop --diff > holdfast.sql',
+      line: 'holdfast migrate --print --dialect postgres > holdfast.sql',
       does: 'write the SQL to a file for your own migration tool',
     },
   ],
@@ -43,22 +47,22 @@ export const migrateCommand: Command = {
     if (hasFlag(invocation, 'print') && hasFlag(invocation, 'dry-run')) {
       throw usageError('--print and --dry-run cannot be combined: choose one')
     }
-    const sets = allTables
-    if (hasFlag(invocation, 'diff')) {
-      if (hasFlag(invocation, 'print') || hasFlag(invocation, 'dry-run'))
-        throw usageError('choose one of --diff, --print and --dry-run')
-      return withStore(invocation, ({ store }) => reportDiff(store, sets), { anyRevision: true })
-    }
     if (hasFlag(invocation, 'print'))
-      return withUnconnectedStore(invocation, (store) => reportSql(printMigrations(store, sets)))
+      return withUnconnectedStore(invocation, (store) => {
+        const sql = printMigrations(store, migrations, hasFlag(invocation, 'outside-transaction'))
+        return { exitCode: EXIT.ok, text: splitLines(sql.trimEnd() || '-- no steps'), data: { sql } }
+      })
+    for (const name of ['dialect', 'outside-transaction'])
+      if (invocation.values[name] !== undefined) throw usageError(`--${name} needs --print`)
     const dryRun = hasFlag(invocation, 'dry-run')
     return withStore(
       invocation,
       async ({ store, label }) => {
-        const steps = dryRun ? await pendingSteps(store, sets) : await migrate(store, sets)
-        const dropped = await findDroppedTables(store, sets, await readRevisions(store, sets))
-        const problems = dropped.map(describeDroppedTables)
-        const lines = steps.map(({ capability, revision }) => `  ${capability}: revision ${revision}`)
+        const steps = dryRun
+          ? (await pendingSteps(store, migrations)).map(({ name }) => name)
+          : await migrate(store, migrations, (progress) => printProgress(invocation, progress))
+        const problems = await findDroppedTables(store)
+        const lines = steps.map((step) => `  ${step}`)
         const ifChanged = dryRun ? 'would migrate' : 'migrated'
         const ifUnchanged =
           problems.length === 0 ? 'the tables are up to date' : 'there is nothing to migrate'
@@ -69,54 +73,20 @@ export const migrateCommand: Command = {
             ...lines,
             ...problems.map((p) => `${p}; run "holdfast doctor" for advice`),
           ],
-          data: {
-            store: label,
-            dryRun,
-            steps,
-            problems,
-            ...(dryRun && { statements: await diffMigrations(store, sets) }),
-          },
+          data: { store: label, dryRun, steps, problems },
         }
       },
-      { create: !dryRun, anyRevision: true, isNamed: true },
+      { create: !dryRun, anyVersion: true, isNamed: true },
     )
   },
 }
 
-/** Implements --diff. Adds SQL comments about dropped tables, because migrations do not recreate them. */
-async function reportDiff(store: Store, sets: readonly TableSet[]): Promise<Report> {
-  const statements = await diffMigrations(store, sets)
-  const problems = (await findDroppedTables(store, sets, await readRevisions(store, sets))).map(
-    describeDroppedTables,
-  )
-  return {
-    exitCode: problems.length === 0 ? EXIT.ok : EXIT.problem,
-    text: [
-      ...problems.map((problem) => `-- ${problem}; run "holdfast doctor" for advice`),
-      // Omit BEGIN and COMMIT, which would end the transaction of the user's migration tool.
-      ...(statements.length === 0
-        ? ['-- nothing to migrate']
-        : statements.flatMap((s) => splitLines(`${s};`))),
-    ],
-    data: { statements, problems },
+/** A quick step prints nothing into a pipe, because the report lists it. */
+function printProgress({ io }: Invocation, { step, state, elapsedMs }: MigrationProgress): void {
+  const text = {
+    started: 'started',
+    running: `running for ${printAge(elapsedMs)}`,
+    blocked: `blocked by a lock of another session for ${printAge(elapsedMs)}; retrying`,
   }
-}
-
-/**
- * Returns the steps that `migrate` would run.
- * @throws SCHEMA_REVISION if the tables are too new for this version
- */
-async function pendingSteps(store: Store, sets: readonly TableSet[]): Promise<MigrationStep[]> {
-  const revisions = await readRevisions(store, sets)
-  return sets.flatMap((set, i) => {
-    const { capability, found, needed, state } = revisions[i] as Revision
-    if (state === 'unreadable')
-      throw new HoldfastError('SCHEMA_REVISION', { capability: capability, found, needed })
-    return planMigration(store, set, found)
-  })
-}
-
-function reportSql(statements: readonly string[]): Report {
-  const text = ['begin;', ...statements.flatMap((s) => splitLines(`${s};`)), 'commit;']
-  return { exitCode: EXIT.ok, text, data: { statements } }
+  if (state !== 'started' || io.columns !== undefined) io.err(terminalText([`${step}: ${text[state]}`], io))
 }

@@ -1,11 +1,10 @@
 import { readStatus, type Status } from '../../admin/api/queries/status.ts'
-import { allTables } from '../../admin/tables/index.ts'
 import { printAge } from '../../core/text/print-age.ts'
 import { parseAge } from '../age.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Invocation, textValue } from '../command.ts'
+import { findDroppedTables } from '../missing-tables.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
-import { describeDroppedTables, findDroppedTables, readRevisions } from '../revisions.ts'
 import { measureRates } from '../status/measure-rates.ts'
 import { printStatus } from '../status/print-status.ts'
 import { wholeNumber } from '../whole-number.ts'
@@ -68,8 +67,8 @@ export const statusCommand: Command = {
         const rates = overMs === undefined ? undefined : await measureRates(store, overMs)
         const found = await readStatus(store)
         // Report dropped tables, so that the operator does not mistake them for an unused feature.
-        const dropped = await findDroppedTables(store, allTables, await readRevisions(store, allTables))
-        const problems = [...dropped.map(describeDroppedTables), ...exceededLimits(found, bounds)]
+        const dropped = await findDroppedTables(store)
+        const problems = [...dropped, ...exceededLimits(found, bounds)]
         return {
           exitCode: problems.length > 0 ? EXIT.problem : EXIT.ok,
           text: [

@@ -222,8 +222,8 @@ function vacuum({ settings, tables }: PostgresFacts): DoctorFinding[] {
 
 function table({ name, unlogged, autovacuumOff, missingRights }: TableFacts): DoctorFinding[] {
   const findings: DoctorFinding[] = []
-  // Only "holdfast migrate" writes to the revision table.
-  const missing = name.endsWith('revision') ? missingRights.filter((r) => r === 'select') : missingRights
+  // Only "holdfast migrate" writes to the table of the schema version.
+  const missing = name.endsWith('_schema') ? missingRights.filter((r) => r === 'select') : missingRights
   if (missing.length > 0) {
     findings.push(
       problem(

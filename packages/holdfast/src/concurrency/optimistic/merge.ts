@@ -127,7 +127,7 @@ export async function mergeVersioned<R extends object = Row>(
     try {
       return 'store' in on
         ? await mergeOnce(on, attempt)
-        : await on.transaction((tx) => mergeOnce(tx, attempt), { ...(signal && { signal }) })
+        : await on.transaction((tx) => mergeOnce(tx, attempt), { signal, mayLackTables: true })
     } catch (error) {
       if (!isHoldfastError(error, 'VERSION_CONFLICT') || error.details.actual === undefined) throw error
       if (attempt >= retry.maxAttempts) throw error

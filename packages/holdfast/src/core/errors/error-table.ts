@@ -181,18 +181,20 @@ const storeErrors = {
   SCHEMA_REVISION: {
     outcome: 'not-applied',
     message: ({
-      capability,
+      table,
       found,
       needed,
     }: {
-      readonly capability: string
+      readonly table?: string
       readonly found: number
-      readonly needed: number
+      readonly needed?: number
     }) => {
-      if (found === 0) return `the tables of "${capability}" do not exist; run "holdfast migrate"`
-      const revision = `the tables of "${capability}" have revision ${found}`
-      if (found < needed) return `${revision}, but this version needs ${needed}; run "holdfast migrate"`
-      return `${revision}, which is too new for this version (revision ${needed}); update holdfast`
+      const which = table === undefined || table === 'schema' ? '' : ` of "${table}"`
+      if (found === 0) return `Holdfast's tables${which} do not exist; run "holdfast migrate"`
+      const version = `Holdfast's tables have schema version ${found}`
+      if (found < Number(needed))
+        return `${version}, but this release needs ${needed}; run "holdfast migrate"`
+      return `${version}, which is too new for this release (version ${needed}); update holdfast`
     },
     cause: "Holdfast's tables do not exist, are too old, or are too new for this version.",
     remedy:

@@ -54,8 +54,6 @@ export interface Amount {
 
 export interface Source {
   readonly name: string
-  /** The source is skipped if the tables of this capability do not exist. */
-  readonly capability?: string
   readonly count: Gauge
   readonly age?: Gauge
   /** Counts at most `reader.maxCount` rows per group, and takes no row locks. */
@@ -72,7 +70,7 @@ function counting<Column extends string>(
   }
 }
 
-const outbox = { capability: 'outbox', count: GAUGES.outboxBacklog, age: GAUGES.outboxLag }
+const outbox = { count: GAUGES.outboxBacklog, age: GAUGES.outboxLag }
 
 export const SOURCES: readonly Source[] = [
   {
@@ -93,7 +91,6 @@ export const SOURCES: readonly Source[] = [
   },
   {
     name: 'queue',
-    capability: 'queue',
     count: GAUGES.queueBacklog,
     age: GAUGES.queueLag,
     async read({ store, maxCount }) {
@@ -109,19 +106,16 @@ export const SOURCES: readonly Source[] = [
   },
   {
     name: 'inbox_parked',
-    capability: 'inbox',
     count: GAUGES.parked,
     read: counting(PARKED, ({ topic, scope }) => ({ topic, group: scope.slice('inbox/'.length) })),
   },
   {
     name: 'dead_letters',
-    capability: 'dead-letter',
     count: GAUGES.deadLetters,
     read: counting({ ...FAILURES['dead-letters'].grouping, columns: ['source'] }, (labels) => labels),
   },
   {
     name: 'messages_that_gave_up',
-    capability: 'dead-letter',
     count: GAUGES.gaveUp,
     read: counting({ ...FAILURES['dead-letters'].grouping, columns: ['topic'] }, ({ topic }) => ({
       kind: 'dead-letters',
@@ -130,19 +124,16 @@ export const SOURCES: readonly Source[] = [
   },
   {
     name: 'sagas_that_gave_up',
-    capability: 'saga',
     count: GAUGES.gaveUp,
     read: counting(FAILURES.sagas.grouping, ({ name }) => ({ kind: 'sagas', name })),
   },
   {
     name: 'sagas',
-    capability: 'saga',
     count: GAUGES.sagas,
     read: counting(UNFINISHED, ({ name, status }) => ({ saga: name, state: parseStatus(status).state })),
   },
   {
     name: 'ended_sagas',
-    capability: 'saga',
     count: GAUGES.endedSagas,
     read(reader) {
       const partial = sql`ended_at_ms > ${reader.nowMs - 300_000}`

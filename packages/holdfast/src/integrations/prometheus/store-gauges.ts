@@ -1,12 +1,11 @@
 import * as v from 'valibot'
-import { ANY_PART, readerIn } from '../../admin/api/paging/reader.ts'
+import { readerIn } from '../../admin/api/paging/reader.ts'
 import { asOwnWork } from '../../core/diagnostics/channels.ts'
 import type { Logger } from '../../core/diagnostics/log.ts'
 import { orAbort } from '../../core/time/abort.ts'
 import { after } from '../../core/time/timer.ts'
 import { count, durationMs, type EntriesOf, log } from '../../core/validation/option-schemas.ts'
 import { FailureLogLimiter } from '../../primitives/worker/failure-log-limiter.ts'
-import { sql } from '../../store/sql/sql.ts'
 import type { BegunTransaction, Store } from '../../store/store.ts'
 import { type Labels, SeriesSet } from './series.ts'
 import { type Amount, GAUGES, type Gauge, SOURCES, type Source } from './sources.ts'
@@ -75,15 +74,12 @@ export class StoreGauges {
       timeout.abort(new Error(`no reply within ${timeoutMs} ms`)),
     )
     try {
-      const tables = await this.#query(timeout.signal, (tx) =>
-        tx.query<{ capability: string }>(sql`select capability from ${store.table('revision')}`),
-      )
-      if (tables === undefined) return [{ gauge: GAUGES.up, labels: {}, value: 0 }]
+      const tables = await this.#query(timeout.signal, (tx) => readerIn(tx, timeoutMs))
+      if (!tables) return [{ gauge: GAUGES.up, labels: {}, value: 0 }]
       const results = new Map<Source, Counted | undefined>()
       for (const source of SOURCES) {
-        if (!tables.some(({ capability }) => capability === (source.capability ?? capability))) continue
         const counted = await this.#query(timeout.signal, async (tx) => {
-          const reader = await readerIn(tx, ANY_PART, timeoutMs)
+          const reader = await readerIn(tx, timeoutMs)
           return reader === null
             ? undefined
             : source.read({ ...reader, maxCount: maxRows, maxTotalCount: maxRows })

@@ -1,25 +1,15 @@
-import { auditTables } from '../../store/migrations/audit-tables.ts'
-import { createTables } from '../../store/migrations/create-tables.ts'
-import type { TableSet } from '../../store/migrations/migration-runner.ts'
+import type { Ddl } from '../../store/migrations/ddl.ts'
 import { MESSAGE, NOW } from '../message-columns.ts'
 
 /**
- * The dead letters of outboxes and inboxes, distinguished by `source`. This is a separate table set, because
- * a service that only consumes has no outbox.
+ * The dead letters of outboxes and inboxes, distinguished by `source`.
  *
  * `is_overtaken` becomes 1 when the consumer handles a newer message of the key.
  *
  * `error` is an `ErrorRecord` as JSON. `reason` repeats its headline, and `cause` its group.
  */
-export const deadLetterTables: TableSet = {
-  capability: 'dead-letter',
-  needs: [auditTables],
-  migrations: [
-    {
-      revision: 1,
-      readableFrom: 1,
-      statements: createTables(({ table, index }, { dialect, bigint }) => [
-        `create table ${table('dead_letter')} (
+export const deadLetterTables: Ddl = ({ table, index }, { dialect, bigint }) => [
+  `create table ${table('dead_letter')} (
   id text primary key,
   source text not null,
   partition_no integer,
@@ -33,13 +23,10 @@ ${MESSAGE},
   cause text not null default '',
   error text
 )`,
-        `create index ${index('dead_letter_source')} on ${table('dead_letter')} (source, failed_at_ms, id)`,
-        `create index ${index('dead_letter_topic')} on ${table('dead_letter')} (topic, failed_at_ms, id)`,
-        `create index ${index('dead_letter_cause')} on ${table('dead_letter')} (topic, cause, failed_at_ms, id)`,
-        `create index ${index('dead_letter_key')} on ${table('dead_letter')} (substr(message_key, 1, 200), failed_at_ms, id)`,
-        `create index ${index('dead_letter_retry')} on ${table('dead_letter')} (source, topic, failed_at_ms) where retry_requested = 1`,
-        `create index ${index('dead_letter_in_order')} on ${table('dead_letter')} (source, topic, partition_no) where is_overtaken = 0`,
-      ]),
-    },
-  ],
-}
+  `create index ${index('dead_letter_source')} on ${table('dead_letter')} (source, failed_at_ms, id)`,
+  `create index ${index('dead_letter_topic')} on ${table('dead_letter')} (topic, failed_at_ms, id)`,
+  `create index ${index('dead_letter_cause')} on ${table('dead_letter')} (topic, cause, failed_at_ms, id)`,
+  `create index ${index('dead_letter_key')} on ${table('dead_letter')} (substr(message_key, 1, 200), failed_at_ms, id)`,
+  `create index ${index('dead_letter_retry')} on ${table('dead_letter')} (source, topic, failed_at_ms) where retry_requested = 1`,
+  `create index ${index('dead_letter_in_order')} on ${table('dead_letter')} (source, topic, partition_no) where is_overtaken = 0`,
+]

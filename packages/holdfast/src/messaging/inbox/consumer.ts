@@ -1,17 +1,13 @@
 import { aborted } from '../../core/time/abort.ts'
 import { deferred } from '../../core/time/deferred.ts'
 import { pruneIdempotencyRecords } from '../../primitives/idempotency/prune.ts'
-import { idempotencyTables } from '../../primitives/idempotency/tables.ts'
 import { uniqueOwner } from '../../primitives/lease/owner.ts'
 import { runPartitions } from '../../primitives/lease/run-partitions.ts'
-import { leaseTables } from '../../primitives/lease/tables.ts'
 import { type Background, BackgroundPart, type Life } from '../../primitives/worker/background.ts'
 import { every } from '../../primitives/worker/every.ts'
 import { runTogether } from '../../primitives/worker/run-together.ts'
-import { requireRevision } from '../../store/migrations/migration-runner.ts'
 import { PrioritySemaphore } from '../../store/priority-semaphore.ts'
 import type { Store } from '../../store/store.ts'
-import { deadLetterTables } from '../dead-letters/tables.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
 import { pruneAttempts } from './crash-records.ts'
 import { retryDeadLetters } from './dead-letter-retries.ts'
@@ -20,7 +16,6 @@ import type { MessageSource } from './message-source.ts'
 import { ConsumerPartition } from './partition.ts'
 import { HandlerRunner, type HandlerTotals } from './runner.ts'
 import { MessageScheduler } from './scheduler.ts'
-import { inboxTables } from './tables.ts'
 import { followPartitions } from './topic-partitions.ts'
 
 export interface ConsumerStats extends Readonly<HandlerTotals> {
@@ -80,7 +75,6 @@ export function createConsumer(
       drainTimeoutMs: DRAIN_MS,
     },
     async (life) => {
-      await requireTables(store, life.stopping)
       runner = new HandlerRunner(life, store, options, totals)
       run = new ConsumerRun(life, store, options, runner)
       await run.run().finally(() => runner?.close())
@@ -100,18 +94,6 @@ export function createConsumer(
   })
 
   return Object.assign(worker, { stats })
-}
-
-/** Checks the consumer's tables. @throws SCHEMA_REVISION if they are missing or incompatible */
-async function requireTables(store: Store, signal: AbortSignal): Promise<void> {
-  await store.transaction(
-    async (tx) => {
-      for (const set of [leaseTables, idempotencyTables, deadLetterTables, inboxTables])
-        await requireRevision(tx, set)
-    },
-    // The timeout ensures that an unresponsive database is reported.
-    { readOnly: true, signal, timeoutMs: 5_000 },
-  )
 }
 
 class ConsumerRun {

@@ -1,20 +1,11 @@
 /**
  * The tables of the outbox.
  *
- * To change a table, add a revision. A database runs each revision only once, so never edit an existing
- * revision or its SQL fragments. To add a column:
- *
- * 1. Append an entry with the next `revision` and the `alter table` statements to `migrations`.
- * 2. Keep the previous `readableFrom` if older code still works, for example if the column is nullable.
- *    Otherwise set it to the new revision.
- * 3. If the column belongs to a message, add it to `outbox`, `outbox_later`, `outbox_parked` and
- *    `dead_letter`. Extend the column lists in publish-statements.ts, relay-statements.ts,
- *    insert-dead-letter.ts and dead-letters.ts.
- * 4. Update docs/reference/tables.md, and state in the changelog that users must run `holdfast migrate`.
+ * A new column of a message also belongs in `outbox_later`, `outbox_parked`, `queue_message`, `inbox_parked`,
+ * `dead_letter` and the function `queue_step`. See docs/contributing/migrations.md.
  */
 
-import { createTables } from '../../store/migrations/create-tables.ts'
-import type { TableSet } from '../../store/migrations/migration-runner.ts'
+import type { Ddl } from '../../store/migrations/ddl.ts'
 import { MESSAGE, NOW } from '../message-columns.ts'
 
 /**
@@ -35,15 +26,9 @@ export const OUTBOX_PARTITIONS = 16
  * has only one writer, so the row id is enough. AUTOINCREMENT keeps SQLite from reusing the sequence number
  * of a deleted row, because a parked message may still have that number.
  */
-export const outboxTables: TableSet = {
-  capability: 'outbox',
-  migrations: [
-    {
-      revision: 1,
-      readableFrom: 1,
-      statements: createTables(({ table, index }, { dialect, bigint }) => [
-        OUTBOX[dialect](table('outbox')),
-        `create table ${table('outbox_later')} (
+export const outboxTables: Ddl = ({ table, index }, { dialect, bigint }) => [
+  OUTBOX[dialect](table('outbox')),
+  `create table ${table('outbox_later')} (
   id ${SERIAL_KEY[dialect]},
   name text not null,
   partition_no integer not null,
@@ -51,8 +36,8 @@ export const outboxTables: TableSet = {
   published_at_ms ${bigint} not null default ${NOW[dialect]},
 ${MESSAGE}
 )${QUEUE_SETTINGS[dialect]}`,
-        `create index ${index('outbox_later_due')} on ${table('outbox_later')} (partition_no, name, due_at_ms, id)`,
-        `create table ${table('outbox_parked')} (
+  `create index ${index('outbox_later_due')} on ${table('outbox_later')} (partition_no, name, due_at_ms, id)`,
+  `create table ${table('outbox_parked')} (
   name text not null,
   partition_no integer not null,
   sequence ${bigint} not null,
@@ -63,19 +48,16 @@ ${MESSAGE},
   error text,
   primary key (partition_no, sequence)
 )${QUEUE_SETTINGS[dialect]}`,
-        `create index ${index('outbox_parked_key_queue')} on ${table('outbox_parked')} (key_queue, name, sequence)`,
-        `create table ${table('outbox_key_queue')} (
+  `create index ${index('outbox_parked_key_queue')} on ${table('outbox_parked')} (key_queue, name, sequence)`,
+  `create table ${table('outbox_key_queue')} (
   key_queue text not null,
   name text not null,
   partition_no integer not null,
   due_at_ms ${bigint} not null,
   primary key (key_queue, name)
 )${QUEUE_SETTINGS[dialect]}`,
-        `create index ${index('outbox_key_queue_due')} on ${table('outbox_key_queue')} (partition_no, name, due_at_ms)`,
-      ]),
-    },
-  ],
-}
+  `create index ${index('outbox_key_queue_due')} on ${table('outbox_key_queue')} (partition_no, name, due_at_ms)`,
+]
 
 const SERIAL_KEY = {
   postgres: 'bigint generated always as identity primary key',

@@ -4,7 +4,7 @@
  * A function saves round trips, and keeps its plans also behind a proxy. It can also forbid table scans: these
  * tables are usually empty, and a plan for an empty table would read every row for each message of a burst.
  */
-import type { MigrationNames } from '../../store/migrations/migration-runner.ts'
+import { type MigrationNames, quoteBody } from '../../store/migrations/ddl.ts'
 
 /** One move takes this many messages from each partition of the outbox, and stops early after these bytes. */
 export const MOVE_MAX = { messages: 64, bytes: 1_048_576 }
@@ -92,10 +92,3 @@ ${SETTINGS} set plan_cache_mode = force_generic_plan as ${quoteBody(claim(isAnyR
 }
 
 const SETTINGS = 'language plpgsql set enable_seqscan = off'
-
-/** The name of the schema is part of the body, and could contain any fixed delimiter. */
-function quoteBody(body: string): string {
-  let tag = 'holdfast'
-  while (body.includes(`$${tag}$`)) tag += '_'
-  return `$${tag}$\n${body} $${tag}$`
-}

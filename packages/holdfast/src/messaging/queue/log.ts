@@ -2,7 +2,6 @@
 import { randomInt } from 'node:crypto'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
-import { requireRevision } from '../../store/migrations/migration-runner.ts'
 import type { InsertColumn } from '../../store/sql/dialect.ts'
 import { replanned } from '../../store/sql/replanned.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
@@ -11,7 +10,6 @@ import type { Message } from '../broker/broker.ts'
 import { partitionOfMessage } from '../broker/partition.ts'
 import { OUTBOX_PARTITIONS } from '../outbox/tables.ts'
 import { serverChanged } from './origin-verifier.ts'
-import { queueTables } from './tables.ts'
 
 /** The server ends a transaction that is idle for this long, so that a paused process cannot stop the queue. */
 const IDLE_MS = 5_000
@@ -112,7 +110,6 @@ export async function registerGroup(store: Store, wanted: NewGroup, signal: Abor
   const find = sql`select id, partitions from ${store.table('queue_group')} where topic = ${wanted.topic} and group_name = ${wanted.group}`
   type Found = { id: string | bigint; partitions: number }
   const create = async (tx: BegunTransaction): Promise<Found> => {
-    await requireRevision(tx, queueTables)
     await lockTopic(tx, wanted.topic)
     return (
       (await tx.query<Found>(find))[0] ?? { id: await insertGroup(tx, wanted), partitions: wanted.partitions }

@@ -1,7 +1,5 @@
-import { leaseTables } from '../../primitives/lease/tables.ts'
-import { createTables } from '../../store/migrations/create-tables.ts'
-import type { TableSet } from '../../store/migrations/migration-runner.ts'
-import { outboxTables, QUEUE_SETTINGS } from '../outbox/tables.ts'
+import type { Ddl } from '../../store/migrations/ddl.ts'
+import { QUEUE_SETTINGS } from '../outbox/tables.ts'
 import { queueFunctions } from './functions.ts'
 
 /**
@@ -18,24 +16,14 @@ import { queueFunctions } from './functions.ts'
  * - `queue_topic` counts the messages that retention has deleted. Its lock keeps retention from deleting
  *   messages while a new group copies them.
  */
-export const queueTables: TableSet = {
-  capability: 'queue',
-  needs: [outboxTables, leaseTables],
-  migrations: [
-    {
-      revision: 1,
-      readableFrom: 1,
-      statements: createTables((names, { dialect, bigint, clustered, updated }) => {
-        const { table } = names
-        return [
-          `create table ${table('queue_head')} (id integer primary key, next_offset ${bigint} not null default 0, broker text)${updated}`,
-          `create table ${table('queue_topic')} (topic text primary key, removed ${bigint} not null)`,
-          `create table ${table('queue_group')} (id ${bigint} primary key, topic text not null, group_name text not null, partitions integer not null, unique (topic, group_name))`,
-          `create table ${table('queue_message')} (log_offset ${bigint} not null, published_at_ms ${bigint} not null, appended_at_ms ${bigint} not null, partition_no smallint not null, has_random_id smallint not null default 0, topic text not null, message_id text not null, message_key text, payload text not null, headers text, primary key (topic, log_offset))${clustered}`,
-          `create table ${table('queue_pending')} (group_id ${bigint} not null, log_offset ${bigint} not null, appended_at_ms ${bigint} not null, partition_no integer not null, primary key (group_id, partition_no, log_offset))${clustered}${QUEUE_SETTINGS[dialect]}`,
-          ...(dialect === 'postgres' ? queueFunctions(names) : []),
-        ]
-      }),
-    },
-  ],
+export const queueTables: Ddl = (names, { dialect, bigint, clustered, updated }) => {
+  const { table } = names
+  return [
+    `create table ${table('queue_head')} (id integer primary key, next_offset ${bigint} not null default 0, broker text)${updated}`,
+    `create table ${table('queue_topic')} (topic text primary key, removed ${bigint} not null)`,
+    `create table ${table('queue_group')} (id ${bigint} primary key, topic text not null, group_name text not null, partitions integer not null, unique (topic, group_name))`,
+    `create table ${table('queue_message')} (log_offset ${bigint} not null, published_at_ms ${bigint} not null, appended_at_ms ${bigint} not null, partition_no smallint not null, has_random_id smallint not null default 0, topic text not null, message_id text not null, message_key text, payload text not null, headers text, primary key (topic, log_offset))${clustered}`,
+    `create table ${table('queue_pending')} (group_id ${bigint} not null, log_offset ${bigint} not null, appended_at_ms ${bigint} not null, partition_no integer not null, primary key (group_id, partition_no, log_offset))${clustered}${QUEUE_SETTINGS[dialect]}`,
+    ...(dialect === 'postgres' ? queueFunctions(names) : []),
+  ]
 }

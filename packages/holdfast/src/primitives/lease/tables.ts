@@ -1,5 +1,4 @@
-import { createTables } from '../../store/migrations/create-tables.ts'
-import type { TableSet } from '../../store/migrations/migration-runner.ts'
+import type { Ddl } from '../../store/migrations/ddl.ts'
 
 /**
  * One row per lease. Expired leases keep their rows, because an epoch must never decrease.
@@ -7,15 +6,6 @@ import type { TableSet } from '../../store/migrations/migration-runner.ts'
  *   renewals cheaper on PostgreSQL.
  * - `ttl_ms` is the duration of the last grant or renewal. It limits the remaining time.
  */
-export const leaseTables: TableSet = {
-  capability: 'lease',
-  migrations: [
-    {
-      revision: 1,
-      readableFrom: 1,
-      statements: createTables(({ table }, { bigint, updated }) => [
-        `create table ${table('lease')} (scope text not null, name text not null, owner text not null, epoch ${bigint} not null, until_ms ${bigint} not null, ttl_ms ${bigint} not null default 10000, primary key (scope, name))${updated}`,
-      ]),
-    },
-  ],
-}
+export const leaseTables: Ddl = ({ table }, { bigint, updated }) => [
+  `create table ${table('lease')} (scope text not null, name text not null, owner text not null, epoch ${bigint} not null, until_ms ${bigint} not null, ttl_ms ${bigint} not null default 10000, primary key (scope, name))${updated}`,
+]

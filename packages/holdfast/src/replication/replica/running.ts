@@ -16,7 +16,6 @@ import { every } from '../../primitives/worker/every.ts'
 import { backgroundGroup } from '../../primitives/worker/group.ts'
 import type { Health } from '../../primitives/worker/health.ts'
 import { runTogether } from '../../primitives/worker/run-together.ts'
-import { requireRevision } from '../../store/migrations/migration-runner.ts'
 import type { ReplicaId } from '../crdt/index.ts'
 import { readMembership, storeSettings } from './members.ts'
 import { encodeReplicaMessage, topicOf } from './message.ts'
@@ -25,7 +24,6 @@ import { prune } from './prune.ts'
 import { type PullReport, pull } from './pull.ts'
 import type { LocalReplica } from './replica.ts'
 import type { ResolvedReplication } from './replication-options.ts'
-import { replicaTables } from './tables.ts'
 
 export interface RunningStats {
   readonly relay: RelayStats | undefined
@@ -137,7 +135,6 @@ export class RunningReplica implements Background {
     const { store, options } = this.#replica
     await store.transaction(
       async (tx) => {
-        await requireRevision(tx, replicaTables)
         await this.#replica.identify(tx)
         await storeSettings(tx, options, this.#broker !== undefined)
       },

@@ -1,5 +1,4 @@
-import { createTables } from '../../store/migrations/create-tables.ts'
-import type { TableSet } from '../../store/migrations/migration-runner.ts'
+import type { Ddl } from '../../store/migrations/ddl.ts'
 
 /**
  * The tables of a replica. All times are on this store's clock.
@@ -19,14 +18,8 @@ import type { TableSet } from '../../store/migrations/migration-runner.ts'
  *
  * `replica_ack` holds the members' acknowledgements of writes with `confirm: true`.
  */
-export const replicaTables: TableSet = {
-  capability: 'replica',
-  migrations: [
-    {
-      revision: 1,
-      readableFrom: 1,
-      statements: createTables(({ table, index }, { bigint, clustered }) => [
-        `create table ${table('replica_record')} (
+export const replicaTables: Ddl = ({ table, index }, { bigint, clustered }) => [
+  `create table ${table('replica_record')} (
   collection text not null,
   record_key text not null,
   vector text not null,
@@ -37,9 +30,9 @@ export const replicaTables: TableSet = {
   changed_at_ms ${bigint} not null,
   primary key (collection, record_key)
 )`,
-        `create index ${index('replica_record_bucket')} on ${table('replica_record')} (bucket, collection, record_key, digest)`,
-        `create index ${index('replica_record_dead')} on ${table('replica_record')} (changed_at_ms) where dead = 1`,
-        `create table ${table('replica_member')} (
+  `create index ${index('replica_record_bucket')} on ${table('replica_record')} (bucket, collection, record_key, digest)`,
+  `create index ${index('replica_record_dead')} on ${table('replica_record')} (changed_at_ms) where dead = 1`,
+  `create table ${table('replica_member')} (
   replica text primary key,
   is_self integer not null default 0,
   settings text,
@@ -49,8 +42,8 @@ export const replicaTables: TableSet = {
   pulled_at_ms ${bigint},
   has_ours_at_ms ${bigint}
 )${clustered}`,
-        `create unique index ${index('replica_member_self')} on ${table('replica_member')} (is_self) where is_self = 1`,
-        `create table ${table('replica_conflict')} (
+  `create unique index ${index('replica_member_self')} on ${table('replica_member')} (is_self) where is_self = 1`,
+  `create table ${table('replica_conflict')} (
   id text primary key,
   collection text not null,
   record_key text not null,
@@ -59,12 +52,9 @@ export const replicaTables: TableSet = {
   decision text not null,
   at_ms ${bigint} not null
 )${clustered}`,
-        `create index ${index('replica_conflict_at')} on ${table('replica_conflict')} (at_ms, id)`,
-        `create index ${index('replica_conflict_of')} on ${table('replica_conflict')} (collection, at_ms, id)`,
-        `create index ${index('replica_conflict_key')} on ${table('replica_conflict')} (record_key, at_ms, id)`,
-        `create table ${table('replica_ack')} (change_id text not null, replica text not null, at_ms ${bigint} not null, primary key (change_id, replica))${clustered}`,
-        `create index ${index('replica_ack_at')} on ${table('replica_ack')} (at_ms)`,
-      ]),
-    },
-  ],
-}
+  `create index ${index('replica_conflict_at')} on ${table('replica_conflict')} (at_ms, id)`,
+  `create index ${index('replica_conflict_of')} on ${table('replica_conflict')} (collection, at_ms, id)`,
+  `create index ${index('replica_conflict_key')} on ${table('replica_conflict')} (record_key, at_ms, id)`,
+  `create table ${table('replica_ack')} (change_id text not null, replica text not null, at_ms ${bigint} not null, primary key (change_id, replica))${clustered}`,
+  `create index ${index('replica_ack_at')} on ${table('replica_ack')} (at_ms)`,
+]

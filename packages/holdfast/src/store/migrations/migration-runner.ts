@@ -1,244 +1,151 @@
-/**
- * Runs migrations and checks which revision a database has.
- *
- * The migrations themselves are in the `tables.ts` of each capability, for example
- * `src/messaging/outbox/tables.ts`. To add a column, append an entry to the `migrations` array there, and
- * never edit an existing entry:
- *
- *     {
- *       revision: 2,
- *       readableFrom: 1, // older code still works, because the column is nullable
- *       statements: {
- *         postgres: ({ table }) => [`alter table ${table('outbox')} add column note text`],
- *         sqlite: ({ table }) => [`alter table ${table('outbox')} add column note text`],
- *       },
- *     }
- *
- * docs/contributing/migrations.md lists the tests and documentation to update.
- */
+/** Runs migrations beside a working application. See docs/design/0051-stored-data.md. */
 
-import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
-import type { DialectName } from '../sql/dialect.ts'
-import { type Sql, sql } from '../sql/sql.ts'
+import { isHoldfastError } from '../../core/errors/errors.ts'
+import { backoffMs } from '../../core/time/backoff.ts'
+import { checkArguments } from '../../core/validation/arguments.ts'
+import { engineOf } from '../orm/engine-of.ts'
+import { sql } from '../sql/sql.ts'
 import type { Store, Transaction } from '../store.ts'
-import { createSchema, revokeDefaultGrants } from './private-schema.ts'
+import { isRetriable } from '../transaction/is-retriable.ts'
+import { runTransaction } from '../transaction/run-transaction.ts'
+import { findSchemaVersion, readSchemaVersion, schemaError } from '../transaction/schema-check.ts'
+import { runSteps } from '../transaction/steps.ts'
+import {
+  LOCK_WAIT_MS,
+  type Migration,
+  type OutsideStep,
+  outsideSteps,
+  preludeSql,
+  versionSql,
+} from './migration-sql.ts'
+
+export interface MigrationProgress {
+  /** Such as `version 2` or `index outbox_topic`. */
+  readonly step: string
+  /** `blocked` means that another session holds a lock, and that the step will be tried again. */
+  readonly state: 'started' | 'running' | 'blocked'
+  readonly elapsedMs: number
+}
+
+interface PendingStep {
+  readonly name: string
+  /** Returns false if another process has done the step. */
+  run(): Promise<boolean>
+}
+
+const PROGRESS_INTERVAL_MS = 5_000
+const OPTIONS = {
+  // Another process might migrate while we wait for the schema lock. At a higher isolation level, we would
+  // not see its changes.
+  isolation: 'read-committed',
+  mayLackTables: true,
+  retry: { maxAttempts: 1 },
+  // A transaction needs a limit, and a timer cannot run much longer.
+  timeoutMs: 24 * 86_400_000,
+} as const
 
 /**
- * The tables of one capability. Revisions count from 1 and are never edited once released.
- *
- * `readableFrom` lets old and new code run together during a deploy. For example,
- * `{ revision: 3, readableFrom: 2 }` means that code for revision 2 still works after migration 3. For a
- * breaking migration, set both fields to the same number.
- */
-export interface TableSet {
-  readonly capability: string
-  readonly migrations: readonly Migration[]
-  /** Other table sets that `migrate` installs together with this set. */
-  readonly needs?: readonly TableSet[]
-}
-
-export interface Migration {
-  readonly revision: number
-  readonly readableFrom: number
-  /** The statements for each database. `table` and `index` apply the schema and the prefix. */
-  readonly statements: Readonly<Record<DialectName, (names: MigrationNames) => readonly string[]>>
-}
-
-export interface MigrationNames {
-  /** Returns the quoted table name with its schema, such as `"audit"."holdfast_outbox"`. */
-  table(name: string): string
-  /** Like `table`, for a function or a table of another set. */
-  nameOf(name: string): string
-  /** Returns the quoted index name without a schema. PostgreSQL always uses the schema of the table. */
-  index(name: string): string
-}
-
-/** One step that `migrate` took or would take. */
-export interface MigrationStep {
-  readonly capability: string
-  readonly revision: number
-  readonly statements: readonly string[]
-}
-
-/**
- * Migrates the tables of each set to the newest revision, all in one transaction.
+ * Migrates to the newest version, and returns the names of the steps that this call has done.
  *
  * Many processes can call this concurrently: one migrates, and the others wait for it. This is the only
- * function that needs the privilege to create tables. It accepts tables of a newer revision if they are
+ * function that needs the privilege to create tables. It accepts tables of a newer version if they are
  * compatible.
  * @throws SCHEMA_REVISION if the tables are too new for this code
  */
 export async function migrate(
   store: Store,
-  sets: readonly TableSet[],
-  { signal }: { readonly signal?: AbortSignal | undefined } = {},
-): Promise<MigrationStep[]> {
-  return store.transaction(
-    async (tx) => {
-      await lockSchema(tx)
-      for (const statement of revisionTable(store)) await tx.execute(statement)
-      const isFirst =
-        (await tx.query(sql`select 1 as found from ${store.table('revision')} limit 1`)).length === 0
-      const steps: MigrationStep[] = []
-      for (const set of withNeeded(sets)) {
-        const { found, readableFrom } = await readRevision(tx, set.capability)
-        assertReadable(set, found, readableFrom)
-        for (const step of planMigration(store, set, found)) {
-          for (const statement of step.statements) await tx.execute(statement)
-          await writeRevision(tx, set, step.revision)
-          steps.push(step)
-        }
+  migrations: readonly Migration[],
+  onProgress: (progress: MigrationProgress) => void = () => {},
+): Promise<string[]> {
+  const { clock } = store
+  const done: string[] = []
+  for (const { name, run } of await pendingSteps(store, migrations)) {
+    const startedAtMs = clock.monotonic()
+    const report = (state: MigrationProgress['state']): void =>
+      onProgress({ step: name, state, elapsedMs: Math.round(clock.monotonic() - startedAtMs) })
+    report('started')
+    for (let attempt = 1; ; attempt++) {
+      const ended = new AbortController()
+      const tick = (): Promise<void> =>
+        clock
+          .sleep(PROGRESS_INTERVAL_MS, ended.signal)
+          .then(() => report('running'))
+          .then(tick, () => {})
+      void tick()
+      try {
+        if (await run().finally(() => ended.abort())) done.push(name)
+        break
+      } catch (error) {
+        if (!isHoldfastError(error, 'LOCK_TIMEOUT') && !isRetriable(error)) throw error
       }
-      if (isFirst) for (const statement of revokeDefaultGrants(store)) await tx.execute(statement)
-      return steps
-    },
-    // Another process might migrate while we wait for the schema lock. At a higher isolation level, we would
-    // not see its changes.
-    { isolation: 'read-committed', ...(signal && { signal }) },
-  )
-}
-
-/** Returns the sets and their dependencies, without duplicates. */
-function withNeeded(sets: readonly TableSet[]): TableSet[] {
-  return [...new Set([...sets, ...sets.flatMap((set) => set.needs ?? [])])]
-}
-
-/** Returns the steps that migrate `set` from revision `found` to the newest. Does not access the database. */
-export function planMigration(
-  store: Pick<Store, 'dialect' | 'table' | 'tableName'>,
-  set: TableSet,
-  found: number,
-): MigrationStep[] {
-  const names: MigrationNames = {
-    table: (name) => printName(store, store.table(name)),
-    nameOf: (name) => printName(store, store.table(name)),
-    index: (name) => store.dialect.quoteName(store.tableName(name)),
+      report('blocked')
+      // The writers that have queued behind this attempt need time to catch up.
+      await clock.sleep(LOCK_WAIT_MS + backoffMs(attempt, { initialDelayMs: 500, maxDelayMs: 10_000 }, clock))
+    }
   }
-  const { name } = store.dialect
-  return set.migrations
-    .filter((m) => m.revision > found)
-    .map((m) => ({ capability: set.capability, revision: m.revision, statements: m.statements[name](names) }))
-}
-
-/** Returns the statements that `migrate` would run on an empty database, for `holdfast migrate --print`. */
-export function printMigrations(store: Store, sets: readonly TableSet[]): string[] {
-  return [
-    ...revisionTable(store),
-    ...withNeeded(sets).flatMap((set) => upgradeStatements(store, set, 0)),
-    ...revokeDefaultGrants(store),
-  ]
+  return done
 }
 
 /**
- * Returns the statements that `migrate` would run on this database, including updates of the revision table.
- * The list is empty if the tables are up to date. Changes nothing. Run the statements in one transaction.
- * @throws SCHEMA_REVISION if the tables are newer than this code can read
+ * Returns the steps that `migrate` would run. Changes nothing.
+ * @throws SCHEMA_REVISION if the tables are too new for this code
  */
-export async function diffMigrations(store: Store, sets: readonly TableSet[]): Promise<string[]> {
-  const statements: string[] = []
-  for (const set of withNeeded(sets)) {
-    const revision = await store
-      .transaction((tx) => readRevision(tx, set.capability), { readOnly: true })
-      .catch((error: unknown) => {
-        if (isHoldfastError(error, 'SCHEMA_REVISION')) return undefined // the table of revisions does not exist
-        throw error
-      })
-    if (revision === undefined) return printMigrations(store, sets)
-    assertReadable(set, revision.found, revision.readableFrom)
-    statements.push(...upgradeStatements(store, set, revision.found))
-  }
-  return statements
+export async function pendingSteps(store: Store, migrations: readonly Migration[]): Promise<PendingStep[]> {
+  const stored = await findSchemaVersion(store, migrations.length)
+  if (stored.state === 'unreadable') throw schemaError(stored)
+  if (stored.state === 'newer') return []
+  const steps: PendingStep[] = migrations.slice(stored.found).map((migration) => ({
+    name: `version ${migration.version}`,
+    run: () => store.transaction((tx) => applyVersion(tx, migration), OPTIONS),
+  }))
+  for (const step of outsideSteps(store, migrations))
+    if (!(await isDone(store, step)))
+      steps.push({ name: step.name, run: () => runOutside(store, step, stored.state === 'missing') })
+  return steps
 }
 
-/** Returns SQL without parameters that upgrades `set` from revision `found` and records the new revision. */
-function upgradeStatements(store: Store, set: TableSet, found: number): string[] {
-  const { revision, readableFrom } = newest(set)
-  if (found >= revision) return []
-  const table = printName(store, store.table('revision'))
-  const capability = `'${set.capability.replaceAll("'", "''")}'`
-  return [
-    ...planMigration(store, set, found).flatMap((step) => step.statements),
-    found === 0
-      ? `insert into ${table} (capability, revision, readable_from) values (${capability}, ${revision}, ${readableFrom})`
-      : `update ${table} set revision = ${revision}, readable_from = ${readableFrom} where capability = ${capability}`,
-  ]
-}
+/** The time limits that the role or the server has set. */
+const SERVER_LIMITS = sql.raw(
+  "pg_settings where name in ('statement_timeout', 'lock_timeout', 'transaction_timeout') and setting <> '0'",
+)
 
-/**
- * Checks that this code can work with the tables of `set`.
- * @throws SCHEMA_REVISION if the tables are missing, too old, or too new for this code
- */
-export async function requireRevision(tx: Transaction, set: TableSet): Promise<void> {
-  const { found, readableFrom } = await readRevision(tx, set.capability)
-  const needed = newest(set).revision
-  if (found < needed)
-    throw new HoldfastError('SCHEMA_REVISION', { capability: set.capability, found, needed })
-  assertReadable(set, found, readableFrom)
-}
-
-/** Returns the revision of a capability's tables, or 0 if they are missing. */
-async function readRevision(
-  tx: Transaction,
-  capability: string,
-): Promise<{ found: number; readableFrom: number }> {
+async function applyVersion(tx: Transaction, migration: Migration): Promise<boolean> {
   const { store } = tx
-  const [row] = await tx
-    .query<{ revision: number; readable_from: number }>(
-      sql`select revision, readable_from from ${store.table('revision')} where capability = ${capability}`,
-    )
-    .catch((error: unknown) => {
-      if ((error as { code?: string }).code === 'SCHEMA_REVISION') {
-        throw new HoldfastError(
-          'SCHEMA_REVISION',
-          { capability: capability, found: 0, needed: 1 },
-          { cause: error },
-        )
-      }
-      throw error
-    })
-  return { found: Number(row?.revision ?? 0), readableFrom: Number(row?.readable_from ?? 0) }
+  if (store.dialect.name === 'postgres')
+    await tx.query(sql`select set_config(name, '0', true) from ${SERVER_LIMITS}`)
+  await tx.execute(preludeSql(store))
+  if ((await runSteps(readSchemaVersion(tx))).found >= migration.version) return false
+  for (const statement of versionSql(store, migration)) await tx.execute(statement)
+  return true
 }
 
-function assertReadable(set: TableSet, found: number, readableFrom: number): void {
-  const needed = newest(set).revision
-  if (found > needed && readableFrom > needed)
-    throw new HoldfastError('SCHEMA_REVISION', { capability: set.capability, found, needed })
-}
-
-function newest(set: TableSet): Migration {
-  return set.migrations.at(-1) as Migration
-}
-
-function revisionTable(store: Store): string[] {
-  return [
-    ...createSchema(store),
-    `create table if not exists ${printName(store, store.table('revision'))} (capability varchar(100) primary key, revision integer not null, readable_from integer not null)`,
-  ]
-}
-
-async function writeRevision(tx: Transaction, set: TableSet, revision: number): Promise<void> {
-  const table = tx.store.table('revision')
-  const readableFrom = set.migrations.find((m) => m.revision === revision)?.readableFrom ?? revision
-  const changed = await tx.execute(
-    sql`update ${table} set revision = ${revision}, readable_from = ${readableFrom} where capability = ${set.capability}`,
-  )
-  if (changed === 0) {
-    await tx.execute(
-      sql`insert into ${table} (capability, revision, readable_from) values (${set.capability}, ${revision}, ${readableFrom})`,
-    )
+async function runOutside(store: Store, step: OutsideStep, isEmpty: boolean): Promise<boolean> {
+  const engine = engineOf(store)
+  if (engine.pool === undefined) {
+    // A library offers only transactions. PGlite, which cannot notify, has no other writer to block.
+    const mayBlock = isEmpty || store.dialect.notify === undefined
+    checkArguments('hf.migrate', mayBlock || `${step.name} needs the option pool; or run "holdfast migrate"`)
+    await store.transaction((tx) => tx.execute(step.blocking), OPTIONS)
+    return true
   }
+  const run = async (session: Transaction): Promise<void> => {
+    const limits = await session.query<{ name: string; setting: string }>(
+      sql`select name, setting, set_config(name, '0', false) from ${SERVER_LIMITS}`,
+    )
+    try {
+      for (const statement of step.statements) await session.execute(statement)
+    } finally {
+      for (const { name, setting } of limits)
+        await session.query(sql`select set_config(${name}, ${setting}, false)`)
+    }
+  }
+  let hasRun = false
+  // IF NOT EXISTS also skips the remains of another process that has just failed.
+  for (; !(await isDone(store, step)); hasRun = true)
+    await runTransaction({ store, engine }, run, OPTIONS, true)
+  return hasRun
 }
 
-/**
- * Serializes migrations. On PostgreSQL, concurrent CREATE TABLE IF NOT EXISTS statements can violate a unique
- * index of the catalog, so an advisory lock is needed. SQLite allows only one writer anyway.
- */
-async function lockSchema(tx: Transaction): Promise<void> {
-  if (tx.store.dialect.name === 'postgres') await tx.query('select pg_advisory_xact_lock(7165063410257821)')
-}
-
-function printName(store: Pick<Store, 'dialect'>, name: Sql): string {
-  return name.parts
-    .map((p) => (p.kind === 'name' ? p.path.map((n) => store.dialect.quoteName(n)).join('.') : ''))
-    .join('')
+async function isDone(store: Store, step: OutsideStep): Promise<boolean> {
+  return (await store.read(`select 1 as done where ${step.isDone}`)).length > 0
 }

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../../core/errors/errors.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { show } from '../../core/validation/arguments.ts'
 import { INTERNALS } from '../../core/validation/private-keys.ts'
 import { borrowedClients, type ClientOwner } from '../engine/borrowed-client.ts'
@@ -7,6 +7,7 @@ import { finished, StatementPromise, unwrap } from '../engine/statement-promise.
 import type { AnyTransaction, Store, Transaction } from '../store.ts'
 import { JoinedScope } from '../transaction/joined-scope.ts'
 import type { OwnScope } from '../transaction/own-scope.ts'
+import { checkSchemaVersion } from '../transaction/schema-check.ts'
 import { Scope } from '../transaction/scope.ts'
 import { runSteps, type Steps } from '../transaction/steps.ts'
 import { engineOf } from './engine-of.ts'
@@ -16,7 +17,7 @@ import { enterGate } from './membership.ts'
 /** Maps each transaction that a library has opened for Holdfast to the store's transaction. */
 export const owners = new WeakMap<object, OwnScope>()
 
-interface CallOptions {
+export interface CallOptions {
   /** The name of the public function, as shown in error messages. */
   readonly subject: string
   /** Without a store, only a transaction of a store is accepted. */
@@ -25,6 +26,8 @@ interface CallOptions {
   readonly hasCallback?: boolean
   /** True if the function delays its write until COMMIT, as `publish` does in Holdfast's transactions. */
   readonly queues?: boolean
+  /** True if the function uses none of Holdfast's tables. */
+  readonly mayLackTables?: boolean
 }
 
 type Body<Tx, T> = (tx: Tx) => T | Promise<T>
@@ -39,9 +42,13 @@ type Body<Tx, T> = (tx: Tx) => T | Promise<T>
 export function callIn<T>(
   given: AnyTransaction,
   options: CallOptions,
-  body: Body<Transaction, T>,
+  work: Body<Transaction, T>,
 ): Promise<T> {
   const { subject, store, hasCallback = false } = options
+  const body =
+    options.mayLackTables || (store?.schemaCheck.state ?? 'passed') === 'passed'
+      ? work
+      : withSchemaCheck(work)
   if (given instanceof Scope) {
     if (store !== undefined && engineOf(given.store) !== engineOf(store))
       return Promise.reject(foreignTransaction(subject))
@@ -74,6 +81,22 @@ export function callIn<T>(
   // If the library has a savepoint open, run the call inside that savepoint. Delayed writes are an exception:
   // they stay in the outer transaction's queue to preserve their order.
   return owner.track(borrowed.hasSavepoint && !options.queues ? join : () => body(owner), true)
+}
+
+/**
+ * Sends the check ahead of the call's statements, and prevents the commit if it fails. The call does not wait for
+ * the reply, because a later call in the same transaction could then overtake it.
+ */
+function withSchemaCheck<T>(body: Body<Transaction, T>): Body<Transaction, T> {
+  return (tx) => {
+    const checked = runSteps(checkSchemaVersion(tx))
+    if (!(checked instanceof Promise)) return body(tx)
+    checked.catch(
+      (error: unknown) => isHoldfastError(error, 'SCHEMA_REVISION') && tx instanceof Scope && tx.doom(error),
+    )
+    const running = body(tx)
+    return Promise.allSettled([running]).then(() => checked.then(() => running))
+  }
 }
 
 /** Like `callIn`, but `steps` is a generator, so it can also run in a synchronous SQLite transaction. */

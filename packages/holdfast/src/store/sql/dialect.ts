@@ -4,8 +4,8 @@
  * 1. Write the adapter in `store/mysql/`, with `store/postgres/` as the model: a `Dialect` (below), an
  *    `Engine` and a `Session` (`store/engine/engine.ts`), a table that translates the driver's errors,
  *    and a branch in `api/open-url.ts`. Add its name to `DialectName`.
- * 2. Define the tables. Add the database to `store/migrations/create-tables.ts`. In `migration-runner.ts`,
- *    extend `lockSchema`; `migrate` assumes transactional DDL. Then
+ * 2. Define the tables. Add the database to `store/migrations/ddl.ts`. In `migration-sql.ts`,
+ *    extend `versionSql`; `migrate` assumes transactional DDL. Then
  *    review the `tables.ts` of each capability (`tables/index.ts` lists them). Several have SQL for each
  *    database.
  * 3. Extend the code that inspects SQL text: `store/sql/strip-quoted.ts` (quotes and comments) and
@@ -16,7 +16,7 @@
  *    - `lock/store/statements.ts`, `outbox/outbox.ts`, `concurrency/optimistic/column.ts`
  *    - `admin/api/paging/groups.ts`, `admin/api/paging/reader.ts`, `admin/api/queries/sagas.ts`,
  *      `admin/api/paging/scan.ts`
- *    - `cli/missing-tables.ts`, `cli/revisions.ts`, `cli/status/measure-rates.ts`
+ *    - `cli/missing-tables.ts`, `cli/status/measure-rates.ts`
  * 6. Review the SQL that capabilities write directly. It uses syntax that PostgreSQL and SQLite share but
  *    MySQL lacks: RETURNING, ON CONFLICT, partial indexes and primary keys of type `text`.
  * 7. Accept the new address in `cli/open-store.ts`, and extend the commands that test its `kind`

@@ -116,7 +116,7 @@ export function translateSqliteError(error: unknown): unknown {
   if (missing?.startsWith(TABLE_PREFIX)) {
     return new HoldfastError(
       'SCHEMA_REVISION',
-      { capability: missing.slice(TABLE_PREFIX.length), found: 0, needed: 1 },
+      { table: missing.slice(TABLE_PREFIX.length), found: 0 },
       { cause },
     )
   }

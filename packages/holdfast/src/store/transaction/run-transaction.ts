@@ -13,7 +13,7 @@
  */
 import { channels } from '../../core/diagnostics/channels.ts'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
-import { HoldfastError } from '../../core/errors/errors.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { throwIfAborted } from '../../core/time/abort.ts'
 import { backoffMs } from '../../core/time/backoff.ts'
 import { Deadline } from '../engine/deadline.ts'
@@ -24,6 +24,8 @@ import { commitTransaction } from './commit.ts'
 import { isRetriable } from './is-retriable.ts'
 import type { OwnScope } from './own-scope.ts'
 import { runCallback, type StoreContext } from './run-callback.ts'
+import { checkSchemaVersion } from './schema-check.ts'
+import { runSteps } from './steps.ts'
 import { DEFAULT_RETRY, DEFAULT_TIMEOUT_MS } from './transaction-options.ts'
 
 /**
@@ -63,6 +65,7 @@ async function runAttempts<T>(
     for (let attempt = 1; ; attempt++) {
       if (call !== undefined) call.attempts = attempt
       try {
+        if (needsSchemaCheck(context, given)) await checkSchemaFirst(context, given, deadline)
         return await runOnce(context, work, { mode: given, attempt, alone, deadline })
       } catch (error) {
         if (attempt >= retry.maxAttempts || !mayRetry(error) || deadline.fired) throw error
@@ -72,6 +75,27 @@ async function runAttempts<T>(
     }
   } finally {
     deadline.clear()
+  }
+}
+
+function needsSchemaCheck({ store }: StoreContext, { readOnly, mayLackTables }: TransactionOptions): boolean {
+  const { state } = store.schemaCheck
+  return state !== 'passed' && !readOnly && (state === 'due' || !mayLackTables)
+}
+
+async function checkSchemaFirst(
+  context: StoreContext,
+  { urgent, mayLackTables }: TransactionOptions,
+  deadline: Deadline,
+): Promise<void> {
+  const options = { mode: { readOnly: true, urgent }, attempt: 1, alone: true, deadline }
+  try {
+    await runOnce(context, async (tx) => runSteps(checkSchemaVersion(tx)), options)
+  } catch (error) {
+    // The role of such a transaction may also lack the right to read the version.
+    const isRefused = isHoldfastError(error, 'SCHEMA_REVISION') || isHoldfastError(error, 'STATEMENT_FAILED')
+    if (!mayLackTables || !isRefused) throw error
+    context.store.schemaCheck.state = 'failed'
   }
 }
 

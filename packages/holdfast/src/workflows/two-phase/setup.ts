@@ -1,7 +1,7 @@
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import type { Store } from '../../store/store.ts'
+import { requireSchema } from '../../store/transaction/schema-check.ts'
 import { ensureLogId } from './decision-log.ts'
-import { findReceipts } from './receipts.ts'
 
 /** The time limit for checking one participant's configuration. */
 const CHECK_TIMEOUT_MS = 5_000
@@ -39,8 +39,8 @@ export async function checkCanPrepare(name: string, store: Store): Promise<boole
   try {
     const limits = { timeoutMs: CHECK_TIMEOUT_MS }
     obstacles = await store.prepared.obstacles(limits)
-    await findReceipts({ store, log: '', participant: name }, [], limits).catch((error: unknown) => {
-      if (!isHoldfastError(error, 'SCHEMA_REVISION')) throw error
+    await requireSchema(store, limits).catch((error: unknown) => {
+      if (!isHoldfastError(error, 'SCHEMA_REVISION') || error.details.found !== 0) throw error
       obstacles.push(
         'its database lacks the tables of Holdfast: call migrate() or run "holdfast migrate" on it',
       )

@@ -1,6 +1,4 @@
-import { auditTables } from '../../store/migrations/audit-tables.ts'
-import { createTables } from '../../store/migrations/create-tables.ts'
-import type { TableSet } from '../../store/migrations/migration-runner.ts'
+import type { Ddl } from '../../store/migrations/ddl.ts'
 
 /**
  * The decision log. `two_phase_log` stores the id of each log, which is part of the global id of every
@@ -11,21 +9,11 @@ import type { TableSet } from '../../store/migrations/migration-runner.ts'
  * In a participant, `two_phase_receipt` has a row for each committed branch, and `two_phase_pruned` tells up
  * to which time those rows were deleted. verify.ts explains their use.
  */
-export const twoPhaseTables: TableSet = {
-  capability: 'two-phase',
-  needs: [auditTables],
-  migrations: [
-    {
-      revision: 1,
-      readableFrom: 1,
-      statements: createTables(({ table, index }, { bigint, clustered }) => [
-        `create table ${table('two_phase_log')} (name text primary key, id text not null, verified text not null default '{}', pruned_before_ms ${bigint} not null default 0)${clustered}`,
-        `create table ${table('two_phase')} (id text primary key, log text not null, decision text not null, participants text not null, decided_by text not null, begun_at_ms ${bigint} not null, decided_at_ms ${bigint} not null, finished_at_ms ${bigint}, lost_in text, xid ${bigint})${clustered}`,
-        `create index ${index('two_phase_open')} on ${table('two_phase')} (log, begun_at_ms, id) where finished_at_ms is null`,
-        `create index ${index('two_phase_finished')} on ${table('two_phase')} (log, decision, begun_at_ms, id) where finished_at_ms is not null`,
-        `create table ${table('two_phase_receipt')} (log text not null, participant text not null, begun_at_ms ${bigint} not null, id text not null, primary key (log, participant, begun_at_ms, id))${clustered}`,
-        `create table ${table('two_phase_pruned')} (log text not null, participant text not null, before_ms ${bigint} not null, primary key (log, participant))${clustered}`,
-      ]),
-    },
-  ],
-}
+export const twoPhaseTables: Ddl = ({ table, index }, { bigint, clustered }) => [
+  `create table ${table('two_phase_log')} (name text primary key, id text not null, verified text not null default '{}', pruned_before_ms ${bigint} not null default 0)${clustered}`,
+  `create table ${table('two_phase')} (id text primary key, log text not null, decision text not null, participants text not null, decided_by text not null, begun_at_ms ${bigint} not null, decided_at_ms ${bigint} not null, finished_at_ms ${bigint}, lost_in text, xid ${bigint})${clustered}`,
+  `create index ${index('two_phase_open')} on ${table('two_phase')} (log, begun_at_ms, id) where finished_at_ms is null`,
+  `create index ${index('two_phase_finished')} on ${table('two_phase')} (log, decision, begun_at_ms, id) where finished_at_ms is not null`,
+  `create table ${table('two_phase_receipt')} (log text not null, participant text not null, begun_at_ms ${bigint} not null, id text not null, primary key (log, participant, begun_at_ms, id))${clustered}`,
+  `create table ${table('two_phase_pruned')} (log text not null, participant text not null, before_ms ${bigint} not null, primary key (log, participant))${clustered}`,
+]

@@ -1,14 +1,13 @@
 import { describe, expect, it } from 'vitest'
 import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { deadLetterTables } from '../../../src/admin/tables/index.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { holdfast } from '../../cli/run.ts'
 import { adminOf } from '../on-store.ts'
 import { ANN, addDeadLetter, exactly, fillDeadLetters, finish, hideCard, run } from './scene.ts'
 
 describe.each(storeKinds)('operations on dead letters on %s', (kind) => {
-  const open = () => freshStore(kind, { tables: [deadLetterTables] })
+  const open = () => freshStore(kind)
 
   it('group reasons that differ only in ids, show validation errors, and report missing parts', async () => {
     await using opened = await open()

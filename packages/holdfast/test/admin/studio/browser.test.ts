@@ -238,7 +238,7 @@ describe('views', () => {
 
   it.each([
     ['no rows', {}],
-    ['no tables', { tables: [] }],
+    ['no tables', { isMigrated: false }],
   ])('explains a store with %s, behind a proxy that removes the path', async (_, options) => {
     await using empty = await freshStore('sqlite', options)
     using server = await listen(handlerWith({}, empty.store))

@@ -25,11 +25,12 @@ it.each([
   else await pool.query(await migrationSql(hf))
   const grants = async () => (await pool.query(GRANTS, [schema ?? 'holdfast'])).rows
   expect(await grants()).toEqual([])
-  expect(await migrationSql(hf, { diff: true })).toBe('')
+  expect(await migrationSql(hf, { outsideTransaction: true })).toBe('')
 
   const outbox = `"${(schema ?? 'holdfast').replaceAll('"', '""')}".holdfast_outbox`
   await pool.query(`grant insert on ${outbox} to ${role}`)
   await hf.migrate()
+  await pool.query(await migrationSql(hf))
   expect(await grants()).toHaveLength(1)
   await hf.close()
   await pool.query(`drop owned by ${role}; drop role ${role}`)

@@ -16,7 +16,8 @@ import { freshPool } from '../../../../../test/support/postgres.ts'
 import { type Fixture, startFixture } from '../../../../../test/support/process.ts'
 import { postgres } from '../../../../../test/support/store-engines.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { allTables, migrate } from '../../../src/admin/tables/index.ts'
+import { migrations } from '../../../src/admin/tables/index.ts'
+import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { ContenderLine, Setup } from './fixtures/contender.ts'
 
@@ -34,7 +35,7 @@ describe.each(['etcd', 'zookeeper'] as const)('%s', (kind) => {
       await using database = await freshPool()
       await using cluster = await open()
       const store = postgres(database.pool)
-      await migrate(store, allTables)
+      await migrate(store, migrations)
       await store.execute(
         'create table written (n bigint generated always as identity, token bigint not null, holder text not null)',
       )

@@ -24,10 +24,10 @@ import {
 import { postgres } from '../../../../../test/support/store-engines.ts'
 import { type TcpProxy, tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { migrate } from '../../../src/admin/tables/index.ts'
+import { migrations } from '../../../src/admin/tables/index.ts'
 import type { LockEngine } from '../../../src/concurrency/lock/engine.ts'
 import type { Locks } from '../../../src/concurrency/lock/locks.ts'
-import { lockTables } from '../../../src/concurrency/lock/store/tables.ts'
+import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 
 interface Backend {
   readonly name: string
@@ -80,7 +80,7 @@ async function throughProxy(
   if (backend === 'PostgreSQL') {
     const database = await freshPool()
     ends.push(() => database.drop())
-    await migrate(postgres(database.pool), [lockTables])
+    await migrate(postgres(database.pool), migrations)
     const url = new URL(database.url)
     const proxy = await tcpProxy({ target: { host: url.hostname, port: Number(url.port) } })
     ends.push(() => proxy.close())

@@ -8,9 +8,9 @@ import { tempFolder } from '../../../../../test/support/files.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
 import { postgres, sqlite } from '../../../../../test/support/store-engines.ts'
-import { migrate } from '../../../src/admin/tables/index.ts'
+import { migrations } from '../../../src/admin/tables/index.ts'
 import { storeLocks } from '../../../src/concurrency/lock/store/store-engine.ts'
-import { lockTables } from '../../../src/concurrency/lock/store/tables.ts'
+import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import type { Store } from '../../../src/store/store.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
@@ -32,7 +32,7 @@ async function openSqliteStores(): Promise<TwoStores> {
   const url = folder.file('locks.db')
   const open = (): Store => sqlite({ open: () => openSqlite(url), synchronous: 'normal' })
   const stores = [open(), open()] as const
-  await migrate(stores[0], [lockTables])
+  await migrate(stores[0], migrations)
   closing.push(
     () => stores[0].close(),
     () => stores[1].close(),
@@ -47,7 +47,7 @@ async function openPostgresStores(): Promise<TwoStores> {
   const other = new pg.Pool({ connectionString: database.url })
   other.on('error', () => {})
   const stores = [postgres(database.pool), postgres(other)] as const
-  await migrate(stores[0], [lockTables])
+  await migrate(stores[0], migrations)
   closing.push(
     () => other.end(),
     () => database.drop(),

@@ -71,17 +71,6 @@ describe.each(storeKinds)('a lock on %s', (kind) => {
     expect(await a.list({ limit: 1 })).toMatchObject([{ name }])
   })
 
-  it('throws SCHEMA_REVISION if a newer version has changed the table', async () => {
-    await using newer = await freshStore(kind)
-    await newer.store.execute('alter table holdfast_lock rename column entries to other')
-    await newer.store.execute(
-      "update holdfast_revision set revision = 2, readable_from = 2 where capability = 'lock'",
-    )
-    await expect(storeLocks(newer.store).enqueue(request(name), join)).rejects.toMatchObject({
-      code: 'SCHEMA_REVISION',
-    })
-  })
-
   const seeds = kind === 'sqlite' ? 60 : 25
   it(`matches the reference model in ${seeds} random sequences of operations`, async () => {
     for (let seed = 1; seed <= seeds; seed++) await sequence(seed)

@@ -13,8 +13,11 @@ import type { Store } from '../../../src/store/store.ts'
 let opened: Record<StoreKind, StoreAt>
 beforeAll(async () => {
   opened = {
-    postgres: await freshStore('postgres', { tables: [], pool: { options: '-c TimeZone=America/New_York' } }),
-    sqlite: await freshStore('sqlite', { tables: [] }),
+    postgres: await freshStore('postgres', {
+      isMigrated: false,
+      pool: { options: '-c TimeZone=America/New_York' },
+    }),
+    sqlite: await freshStore('sqlite', { isMigrated: false }),
   }
   await opened.postgres.store.execute(
     'create domain seconds as timestamptz(0); create domain changed as seconds; create domain counter as integer',

@@ -6,7 +6,6 @@ import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
 import { tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { createMetrics } from '../../../src/integrations/prometheus/index.ts'
-import { outboxTables } from '../../../src/messaging/outbox/tables.ts'
 import { saga, sagaRunner } from '../../workflows/saga/engine.ts'
 
 const FRESH = { refreshIntervalMs: 0, timeoutMs: 120_000 }
@@ -71,8 +70,8 @@ describe.each(storeKinds)('metrics on %s', (kind) => {
     })
   })
 
-  it('limits series, escapes labels, and skips tables that do not exist', async () => {
-    await using db = await freshStore(kind, { tables: [outboxTables] })
+  it('limits series and escapes labels', async () => {
+    await using db = await freshStore(kind)
     using metrics = createMetrics(hfOn(db.store), { ...FRESH, maxSeries: 1 })
     for (const name of ['a"\\\n', 'b', 'c']) {
       await db.store.transaction((tx) =>
@@ -103,7 +102,7 @@ describe.each(storeKinds)('metrics on %s', (kind) => {
 })
 
 it('reads the store once for several scrapes', async () => {
-  await using db = await freshStore('sqlite', { tables: [] })
+  await using db = await freshStore('sqlite', { isMigrated: false })
   using metrics = createMetrics(hfOn(db.store), { refreshIntervalMs: 600_000 })
   const transaction = vi.spyOn(db.store, 'transaction')
   await Promise.all([metrics(), metrics()])

@@ -14,9 +14,9 @@ import {
 } from '../../../../../test/support/servers.ts'
 import { freshStore, type StoreKind, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { migrations } from '../../../src/admin/tables/index.ts'
 import type { LockEngine } from '../../../src/concurrency/lock/engine.ts'
 import { storeLocks } from '../../../src/concurrency/lock/store/store-engine.ts'
-import { lockTables } from '../../../src/concurrency/lock/store/tables.ts'
 import type { ClientConnection } from '../../../src/primitives/thrift/client-connection.ts'
 import { acquireLock, releaseLock, renewLock } from '../../../src/primitives/thrift/idl.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
@@ -125,13 +125,13 @@ it('removes a waiter if its client leaves or the server stops, and limits the nu
 })
 
 it('stops counting failed requests and locks released at another server toward maxLocks', async () => {
-  await using db = await freshStore('sqlite', { tables: [] })
+  await using db = await freshStore('sqlite', { isMigrated: false })
   await using first = await serve(db.store, { maxLocks: 1 })
   await using second = await serve(db.store)
   const client = await clientOf(first)
   const attempt = async () => (await client.call(acquireLock, { name: 'a', ttlMs: 3_600_000 })).success
   expect(await attempt()).toBeUndefined()
-  await migrate(db.store, [lockTables])
+  await migrate(db.store, migrations)
   const held = await until(attempt)
   expect(await (await clientOf(second)).call(releaseLock, { held })).toEqual({ success: true })
   await until(attempt)

@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { allTables } from '../../../src/admin/tables/index.ts'
+import { migrations } from '../../../src/admin/tables/index.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
 import {
@@ -34,7 +34,7 @@ it.each([
   [{ token: 'hunter2' }, /^(?!.*hunter2).*token must be/s],
   [{ tls: { cert: '', key: '' } }, /PEM/],
 ])('refuses to start with %j', async (options, message) => {
-  await using db = await freshStore('sqlite', { tables: [] })
+  await using db = await freshStore('sqlite', { isMigrated: false })
   await expect(serve(db.store, options)).rejects.toThrow(message)
 })
 
@@ -95,12 +95,12 @@ it('logs an unexpected error once, and does not show it to the client', async ()
 })
 
 it('is healthy only after the store was migrated', async () => {
-  await using db = await freshStore('sqlite', { tables: [] })
+  await using db = await freshStore('sqlite', { isMigrated: false })
   await using server = await serve(db.store)
   const client = await clientOf(server)
   expect(await client.call(health, {})).toEqual({ success: false })
   expect(await client.call(acquireLock, { name: 'a' })).toHaveProperty('unavailable')
-  await migrate(db.store, allTables)
+  await migrate(db.store, migrations)
   await server.ready
   await until(async () => (await client.call(health, {})).success)
 })

@@ -2,7 +2,7 @@
 import pg from 'pg'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
 import { postgres, sqlite } from '../../../../../test/support/store-engines.ts'
-import { queueTables } from '../../../src/messaging/queue/tables.ts'
+import { migrations } from '../../../src/admin/tables/index.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import type { Store } from '../../../src/store/store.ts'
 
@@ -23,6 +23,6 @@ export function openStore(url: string): OpenStore {
 
 export async function migrateQueue(url: string): Promise<void> {
   const { store, close } = openStore(url)
-  await migrate(store, [queueTables])
+  await migrate(store, migrations)
   await close()
 }

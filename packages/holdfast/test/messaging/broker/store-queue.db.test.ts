@@ -3,11 +3,10 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { storeQueue } from '../../../../../test/support/message-engines.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { migrations } from '../../../src/admin/tables/index.ts'
 import type { Delivery, Message } from '../../../src/messaging/broker/broker.ts'
 import { partitionOf } from '../../../src/messaging/broker/partition.ts'
 import { append } from '../../../src/messaging/queue/log.ts'
-import { queueTables } from '../../../src/messaging/queue/tables.ts'
-import { fenceTables } from '../../../src/primitives/fence/tables.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
@@ -25,7 +24,7 @@ describe.each(Object.entries(queueDatabases))('store queue on %s', (kind, make) 
     const opened = openStore(url)
     store = opened.store
     cleanups.push(opened.close, remove)
-    await migrate(store, [queueTables, fenceTables])
+    await migrate(store, migrations)
   })
   afterEach(async () => {
     for (const end of cleanups.splice(0)) await end()

@@ -9,7 +9,7 @@ import { openSqlite } from '../../../../../test/support/sqlite.ts'
 import { postgres, sqlite } from '../../../../../test/support/store-engines.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { allTables } from '../../../src/admin/tables/index.ts'
+import { migrations } from '../../../src/admin/tables/index.ts'
 import { memoryBroker, testMessage } from '../../../src/api/testing/index.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
@@ -57,7 +57,7 @@ const createApplied = sql`create table applied (message_id text not null, note t
 
 describe('a consumer that starts before its database', () => {
   it.each(['sqlite', 'postgres'] as const)('on %s, works as soon as the tables exist', async (kind) => {
-    await using opened = await freshStore(kind, { tables: [] })
+    await using opened = await freshStore(kind, { isMigrated: false })
     const { store } = opened
     await using broker = memoryBroker({ partitions: 4 })
     const { log, lines, problems } = memoryLog()
@@ -75,7 +75,7 @@ describe('a consumer that starts before its database', () => {
       }),
     ])
     await store.execute(createApplied)
-    await migrate(store, allTables)
+    await migrate(store, migrations)
     await send(broker, 'm1')
     await consumer.ready
     await until(async () => (await applied(store)).length === 1, { what: 'the message to be handled' })
@@ -93,7 +93,7 @@ describe('a consumer that starts before its database', () => {
     expect(consumer.health().state).toBe('starting')
     const { mkdirSync } = await import('node:fs')
     mkdirSync(folder.file('volume'))
-    await migrate(store, allTables)
+    await migrate(store, migrations)
     await consumer.ready
     await consumer.stop()
     await store.close()
@@ -111,7 +111,7 @@ describe('a consumer that starts before its database', () => {
       await until(() => consumer.health().lastError !== undefined)
       expect(consumer.health().state).toBe('starting')
       await admin.query(`create database ${name}`)
-      await migrate(store, allTables)
+      await migrate(store, migrations)
       await consumer.ready
     } finally {
       await consumer.stop()

@@ -9,7 +9,7 @@ import { createOutbox, startConsumer, storeQueue } from '../../../../../test/sup
 import { openStoreAt } from '../../../../../test/support/store-at.ts'
 import { storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { allTables } from '../../../src/admin/tables/index.ts'
+import { migrations } from '../../../src/admin/tables/index.ts'
 import { testMessage } from '../../../src/api/testing/index.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
@@ -118,7 +118,7 @@ it.each([0, 1])(
   'does not append a batch that was read before a failover, after %i earlier batches',
   async (others) => {
     await using opened = await openStore('postgres')
-    await migrate(opened.store, allTables)
+    await migrate(opened.store, migrations)
     const url = await withChangingServer(opened)
     await using ofOutbox = openStoreAt(url)
     await using ofQueue = openStoreAt(url)
@@ -145,7 +145,7 @@ it.each([0, 1])(
 
 it.each(['handle', 'park'])('does not %s a message that was read before a failover', async (action) => {
   await using opened = await openStore('postgres')
-  await migrate(opened.store, allTables)
+  await migrate(opened.store, migrations)
   await using replaced = openStoreAt(await withChangingServer(opened))
   const { store } = replaced
   await using broker = storeQueue(store, { partitions: 1 })

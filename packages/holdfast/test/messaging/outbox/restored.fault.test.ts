@@ -3,12 +3,8 @@ import { tempFolder } from '../../../../../test/support/files.ts'
 import { keepState } from '../../../../../test/support/go-back.ts'
 import { createOutbox, storeQueue } from '../../../../../test/support/message-engines.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { migrations } from '../../../src/admin/tables/index.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
-import { deadLetterTables } from '../../../src/messaging/dead-letters/tables.ts'
-import { outboxTables } from '../../../src/messaging/outbox/tables.ts'
-import { queueTables } from '../../../src/messaging/queue/tables.ts'
-import { fenceTables } from '../../../src/primitives/fence/tables.ts'
-import { leaseTables } from '../../../src/primitives/lease/tables.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import { openStore } from '../broker/store-queue-stores.ts'
@@ -19,8 +15,8 @@ it('sends new messages after the outbox was restored and its queue was not', asy
   const url = `sqlite:${folder.file('outbox.db')}`
   const [own, shared] = [openStore(url), openStore(`sqlite:${folder.file('queue.db')}`)]
   try {
-    await migrate(own.store, [outboxTables, deadLetterTables, leaseTables])
-    await migrate(shared.store, [queueTables, fenceTables])
+    await migrate(own.store, migrations)
+    await migrate(shared.store, migrations)
     const outbox = createOutbox(own.store)
     const publish = (id: string) =>
       own.store.transaction((tx) => outbox.publish(tx, { topic: 't', key: 'k', id, payload: 1 }))

@@ -2,16 +2,12 @@ import { afterAll, afterEach, beforeAll, beforeEach } from 'vitest'
 import type { StoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore, type StoreKind } from '../../../../../test/support/stores.ts'
 import { partitionOf } from '../../../src/messaging/broker/partition.ts'
-import { deadLetterTables } from '../../../src/messaging/dead-letters/tables.ts'
-import { OUTBOX_PARTITIONS, outboxTables } from '../../../src/messaging/outbox/tables.ts'
-import { leaseTables } from '../../../src/primitives/lease/tables.ts'
+import { OUTBOX_PARTITIONS } from '../../../src/messaging/outbox/tables.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
 
-const tableSets = [leaseTables, outboxTables, deadLetterTables]
-
 export function openStore(kind: StoreKind): Promise<StoreAt> {
-  return freshStore(kind, { tables: tableSets, pool: { max: 20 } })
+  return freshStore(kind, { pool: { max: 20 } })
 }
 
 /**

@@ -3,11 +3,10 @@ import { renewLeases } from '../../../../../test/contracts/base/keepers.ts'
 import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
 import { postgres } from '../../../../../test/support/store-engines.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { migrations } from '../../../src/admin/tables/index.ts'
 import { writeIdempotencyRecord } from '../../../src/primitives/idempotency/record.ts'
-import { idempotencyTables } from '../../../src/primitives/idempotency/tables.ts'
 import { acquireLease } from '../../../src/primitives/lease/acquire.ts'
 import { releaseLease } from '../../../src/primitives/lease/release.ts'
-import { leaseTables } from '../../../src/primitives/lease/tables.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import type { Isolation } from '../../../src/store/sql/dialect.ts'
 import type { Store } from '../../../src/store/store.ts'
@@ -20,7 +19,7 @@ describe('idempotency records under a lease on PostgreSQL', () => {
   beforeEach(async () => {
     database = await freshPool()
     store = postgres(database.pool)
-    await migrate(store, [leaseTables, idempotencyTables])
+    await migrate(store, migrations)
   })
   afterEach(() => database.drop())
 

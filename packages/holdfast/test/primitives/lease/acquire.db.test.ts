@@ -1,10 +1,10 @@
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
 import { postgres } from '../../../../../test/support/store-engines.ts'
+import { migrations } from '../../../src/admin/tables/index.ts'
 import { acquireAll, acquireLease } from '../../../src/primitives/lease/acquire.ts'
 import { uniqueOwner } from '../../../src/primitives/lease/owner.ts'
 import { raiseEpoch } from '../../../src/primitives/lease/raise-epoch.ts'
-import { leaseTables } from '../../../src/primitives/lease/tables.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import type { Store } from '../../../src/store/store.ts'
 
@@ -13,7 +13,7 @@ let store: Store
 beforeAll(async () => {
   db = await freshPool()
   store = postgres(db.pool)
-  await migrate(store, [leaseTables])
+  await migrate(store, migrations)
 })
 afterAll(() => db.drop())
 

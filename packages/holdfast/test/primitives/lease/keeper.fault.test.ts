@@ -10,13 +10,12 @@ import { startFixture } from '../../../../../test/support/process.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
 import { postgres, sqlite } from '../../../../../test/support/store-engines.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { migrations } from '../../../src/admin/tables/index.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { writeIdempotencyRecord } from '../../../src/primitives/idempotency/record.ts'
-import { idempotencyTables } from '../../../src/primitives/idempotency/tables.ts'
 import type { HeldLease } from '../../../src/primitives/lease/held-lease.ts'
 import { listLeases } from '../../../src/primitives/lease/list.ts'
-import { leaseTables } from '../../../src/primitives/lease/tables.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import type { Store } from '../../../src/store/store.ts'
 
@@ -47,7 +46,7 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
     keepers = []
     opened = await openers[name]()
     store = opened.store
-    await migrate(store, [leaseTables, idempotencyTables])
+    await migrate(store, migrations)
   })
   afterEach(async () => {
     await Promise.all(keepers.map((keeper) => keeper.stop()))
@@ -287,7 +286,7 @@ it('starts to hold leases as soon as the tables exist', async () => {
   const keeper = keepLeases(store, { scope: 's', names: ['n'], log, onGained })
   await until(() => warnings.length > 0)
   expect(warnings[0]).toMatchObject({ err: { code: 'SCHEMA_REVISION' } })
-  await migrate(store, [leaseTables])
+  await migrate(store, migrations)
   await until(() => gained.length === 1)
   await keeper.stop()
   await close()

@@ -8,7 +8,6 @@ import { systemClock } from '../../../src/core/time/clock.ts'
 import type { HeldLease } from '../../../src/primitives/lease/held-lease.ts'
 import { listLeases } from '../../../src/primitives/lease/list.ts'
 import { type RunPartitionsOptions, runPartitions } from '../../../src/primitives/lease/run-partitions.ts'
-import { leaseTables } from '../../../src/primitives/lease/tables.ts'
 import { type Background, background } from '../../../src/primitives/worker/background.ts'
 import { runTogether } from '../../../src/primitives/worker/run-together.ts'
 import type { Store } from '../../../src/store/store.ts'
@@ -18,7 +17,7 @@ let opened: StoreAt
 let store: Store
 let parts: Background[]
 beforeEach(async () => {
-  opened = await freshStore('sqlite', { tables: [leaseTables] })
+  opened = await freshStore('sqlite')
   store = opened.store
   parts = []
 })

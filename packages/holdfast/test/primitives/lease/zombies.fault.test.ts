@@ -9,13 +9,11 @@ import { isStopped } from '../../../../../test/support/process-killer.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
 import { postgres, sqlite } from '../../../../../test/support/store-engines.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { fenceTables } from '../../../src/primitives/fence/tables.ts'
+import { migrations } from '../../../src/admin/tables/index.ts'
 import { writeIdempotencyRecord } from '../../../src/primitives/idempotency/record.ts'
-import { idempotencyTables } from '../../../src/primitives/idempotency/tables.ts'
 import { acquireLease } from '../../../src/primitives/lease/acquire.ts'
 import type { Lease } from '../../../src/primitives/lease/lease.ts'
 import { listLeases } from '../../../src/primitives/lease/list.ts'
-import { leaseTables } from '../../../src/primitives/lease/tables.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
@@ -58,7 +56,7 @@ const stores: Record<string, () => Promise<{ store: Store; address: string }>> =
 
 async function open(name: string) {
   const { store, address } = await (stores[name] as (typeof stores)[string])()
-  await migrate(store, [leaseTables, idempotencyTables, fenceTables])
+  await migrate(store, migrations)
   await store.execute('create table written (epoch bigint not null)')
   const written = async () =>
     (

@@ -17,7 +17,7 @@ import { freshDatabase } from '../../../../../test/support/postgres.ts'
 import { postgres } from '../../../../../test/support/store-engines.ts'
 import { tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { allTables } from '../../../src/admin/tables/index.ts'
+import { migrations } from '../../../src/admin/tables/index.ts'
 import { createReplica } from '../../../src/api/replica.ts'
 import { memoryBroker } from '../../../src/api/testing/index.ts'
 import type { Logger } from '../../../src/core/diagnostics/log.ts'
@@ -90,7 +90,7 @@ describe.each(Object.entries(PARTS))('the %s', (_name, create) => {
     const part = start()
     await until(() => part.health().lastError)
     expect(lines).toEqual([expect.stringMatching(/^warn: could not .*holdfast migrate/)])
-    await migrate(store, allTables)
+    await migrate(store, migrations)
     await part.ready
 
     await store.close()

@@ -11,7 +11,7 @@ import { freshDatabase } from '../../../../../test/support/postgres.ts'
 import { describeWith } from '../../../../../test/support/servers.ts'
 import { postgres } from '../../../../../test/support/store-engines.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { allTables } from '../../../src/admin/tables/index.ts'
+import { migrations } from '../../../src/admin/tables/index.ts'
 import { judgeProxy, readProxyFacts } from '../../../src/cli/doctor/proxy.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
@@ -52,7 +52,7 @@ describeWith(await pgbouncerServer(), 'behind PgBouncer in transaction mode', (p
     const { connect, close } = await open()
     try {
       const store = connect()
-      await migrate(store, allTables)
+      await migrate(store, migrations)
       await store.execute(sql`create table paid (id text primary key, seen int not null)`)
       const outbox = createOutbox(store)
       await using broker = storeQueue(connect())
@@ -121,7 +121,7 @@ describeWith(await pgbouncerServer(), 'behind PgBouncer in transaction mode', (p
     const { connect, close } = await open()
     try {
       const log = connect()
-      await migrate(log, allTables)
+      await migrate(log, migrations)
       const twoPhase = twoPhaseOn(log, { participants: { pooled: connect() } })
       await expect(twoPhase.check()).rejects.toMatchObject({
         code: 'TWO_PHASE_SETUP',

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
 import { postgres } from '../../../../../test/support/store-engines.ts'
-import { leaseTables } from '../../../src/primitives/lease/tables.ts'
+import { migrations } from '../../../src/admin/tables/index.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import type { Isolation } from '../../../src/store/sql/dialect.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
@@ -136,7 +136,7 @@ describe('isolation levels of PostgreSQL', () => {
     const strict = await freshPool({ options: '-c default_transaction_isolation=serializable' })
     try {
       const done = await Promise.all(
-        Array.from({ length: 6 }, () => migrate(postgres(strict.pool), [leaseTables])),
+        Array.from({ length: 6 }, () => migrate(postgres(strict.pool), migrations)),
       )
       expect(done.flat()).toHaveLength(1)
     } finally {

@@ -5,10 +5,10 @@ import express from 'express'
 import fastify from 'fastify'
 import { Hono } from 'hono'
 import { z } from 'zod'
-import { migrate } from '../../../src/admin/tables/index.ts'
+import { migrations } from '../../../src/admin/tables/index.ts'
 import { toNodeHandler } from '../../../src/api/http/to-node-handler.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
-import { idempotencyTables } from '../../../src/primitives/idempotency/tables.ts'
+import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { BegunTransaction, Store } from '../../../src/store/store.ts'
 import { type HttpStep, stepRoute } from '../../../src/workflows/participant/http/answer-step.ts'
@@ -24,7 +24,7 @@ const input = z.object({
 type Input = z.infer<typeof input>
 
 export async function prepareAccounts(store: Store): Promise<void> {
-  await migrate(store, [idempotencyTables])
+  await migrate(store, migrations)
   await store.execute(
     'create table account (id text primary key, balance integer not null, held integer not null, applied integer not null)',
   )

@@ -53,7 +53,7 @@ async function make(): Promise<Reused> {
 
 async function tablesOf(store: Store): Promise<string[]> {
   const rows = await store.query<{ name: string }>(
-    sql`select tablename as name from pg_tables where schemaname = 'public' and tablename <> 'holdfast_revision'`,
+    sql`select tablename as name from pg_tables where schemaname = 'public' and tablename <> 'holdfast_schema'`,
   )
   return rows.map((row) => row.name)
 }

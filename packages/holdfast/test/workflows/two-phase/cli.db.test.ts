@@ -1,7 +1,7 @@
 /** Tests `holdfast two-phase`, `status` and `doctor` on unfinished two-phase transactions. */
 
 import { afterEach, expect, it } from 'vitest'
-import { allTables } from '../../../src/admin/tables/index.ts'
+import { migrations } from '../../../src/admin/tables/index.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import { holdfast } from '../../cli/run.ts'
@@ -12,7 +12,7 @@ afterEach(() => failpoints.reset())
 it('does not create a log for read-only commands, and reports an unknown log name', async () => {
   await using world = await openWorld('apart')
   const { at } = world
-  await migrate(world.log, allTables)
+  await migrate(world.log, migrations)
   const env = { HOLDFAST_STORE: at.log }
   const list = ['two-phase', 'list', `payments=${at.payments}`]
   const recover = ['two-phase', 'recover', `payments=${at.payments}`, '--dry-run']
@@ -29,7 +29,7 @@ it('does not create a log for read-only commands, and reports an unknown log nam
 it('lists, shows and recovers unfinished transactions', async () => {
   await using world = await openWorld('apart')
   const { at } = world
-  await migrate(world.log, allTables)
+  await migrate(world.log, migrations)
   const twoPhase = world.coordinator({ owner: 'shop-1' })
   // The first transaction is decided but committed in only one participant. The second is in doubt.
   failpoints.arm('two-phase.committing', 'throw', { times: 1 })
@@ -92,8 +92,8 @@ it('lists, shows and recovers unfinished transactions', async () => {
 
 it('status and doctor warn of unfinished commits', async () => {
   await using world = await openWorld('orders')
-  await migrate(world.orders, allTables)
-  await migrate(world.payments, allTables)
+  await migrate(world.orders, migrations)
+  await migrate(world.payments, migrations)
   const twoPhase = world.coordinator()
   failpoints.arm('two-phase.committing', 'throw', { times: 1 })
   await move(twoPhase, world, 'a')

@@ -7,10 +7,10 @@ import { freshPool } from '../../../../../test/support/postgres.ts'
 import { postgres } from '../../../../../test/support/store-engines.ts'
 import { type TcpProxy, tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { migrations } from '../../../src/admin/tables/index.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import type { Store } from '../../../src/store/store.ts'
-import { twoPhaseTables } from '../../../src/workflows/two-phase/tables.ts'
 import { move } from './world.ts'
 
 afterEach(() => failpoints.reset())
@@ -66,7 +66,7 @@ describe.each(['apart', 'orders'] as const)('log: %s', (place) => {
       await using payments = await node()
       await using apart = await node()
       const nodes = { orders, payments, log: place === 'apart' ? apart : orders }
-      for (const { store } of [orders, payments, apart]) await migrate(store, [twoPhaseTables])
+      for (const { store } of [orders, payments, apart]) await migrate(store, migrations)
       const open = () =>
         twoPhaseOn(nodes.log.store, { participants: { orders: orders.store, payments: payments.store } })
       const twoPhase = open()
@@ -122,7 +122,7 @@ describe.each(['apart', 'orders'] as const)('log: %s', (place) => {
 it('keeps and lists a decision until its unreachable participant has committed', async () => {
   await using orders = await node()
   await using payments = await node()
-  for (const { store } of [orders, payments]) await migrate(store, [twoPhaseTables])
+  for (const { store } of [orders, payments]) await migrate(store, migrations)
   const warnings: unknown[] = []
   const silent = () => {}
   const twoPhase = twoPhaseOn(orders.store, {

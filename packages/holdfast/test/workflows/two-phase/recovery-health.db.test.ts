@@ -4,13 +4,13 @@ import { freshPool } from '../../../../../test/support/postgres.ts'
 import { postgres } from '../../../../../test/support/store-engines.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { migrations } from '../../../src/admin/tables/index.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
-import { twoPhaseTables } from '../../../src/workflows/two-phase/tables.ts'
 
 it('reports a participant that recovery cannot reach', async () => {
   await using opened = await freshStore('postgres')
   await using other = await freshPool()
-  await migrate(postgres(other.pool), [twoPhaseTables])
+  await migrate(postgres(other.pool), migrations)
   let isUp = false
   const bank = postgres({ connect: () => (isUp ? other.pool.connect() : Promise.reject(new Error('down'))) })
   const warn = vi.fn()

@@ -8,14 +8,14 @@ import { freshPool } from '../../../../../test/support/postgres.ts'
 import { startPostgres } from '../../../../../test/support/postgres-server.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
 import { postgres, sqlite } from '../../../../../test/support/store-engines.ts'
+import { migrations } from '../../../src/admin/tables/index.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
-import { twoPhaseTables } from '../../../src/workflows/two-phase/tables.ts'
 
 it('max_prepared_transactions = 0 is refused by check, and by the first transaction', async () => {
   await using server = await startPostgres({ max_prepared_transactions: '0' })
   await using database = await freshPool()
   const log = postgres(database.pool)
-  await migrate(log, [twoPhaseTables])
+  await migrate(log, migrations)
   const pool = new pg.Pool({ connectionString: server.url })
   const broken = postgres(pool)
   const twoPhase = twoPhaseOn(log, { participants: { log, broken } })
@@ -38,7 +38,7 @@ it('max_prepared_transactions = 0 is refused by check, and by the first transact
 it('a proxy that pools by transaction is refused; a direct connection is not', async () => {
   await using database = await freshPool()
   const log = postgres(database.pool)
-  await migrate(log, [twoPhaseTables])
+  await migrate(log, migrations)
   await twoPhaseOn(log, { participants: { direct: postgres(await otherPool(database.url)) } }).check()
 
   const twoPhase = twoPhaseOn(log, {
@@ -85,7 +85,7 @@ it('rejects an SQLite log whose commits are not durable', async () => {
   await using database = await freshPool()
   using folder = tempFolder('two-phase')
   await using store = sqlite({ open: () => openSqlite(folder.file('log.db')), synchronous: 'normal' })
-  await migrate(store, [twoPhaseTables])
+  await migrate(store, migrations)
   const twoPhase = twoPhaseOn(store, { participants: { payments: postgres(database.pool) } })
   await expect(twoPhase.check()).rejects.toMatchObject({
     code: 'TWO_PHASE_SETUP',

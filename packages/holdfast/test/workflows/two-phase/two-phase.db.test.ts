@@ -7,14 +7,13 @@ import { freshDatabase, freshPool } from '../../../../../test/support/postgres.t
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
 import { postgres, sqlite } from '../../../../../test/support/store-engines.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { allTables, migrate } from '../../../src/admin/tables/index.ts'
+import { migrations } from '../../../src/admin/tables/index.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
 import { createTwoPhase } from '../../../src/api/two-phase.ts'
-import { idempotencyTables } from '../../../src/primitives/idempotency/tables.ts'
+import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import { createParticipant } from '../../../src/workflows/participant/participant.ts'
 import { commitDecision } from '../../../src/workflows/two-phase/decision-log.ts'
-import { twoPhaseTables } from '../../../src/workflows/two-phase/tables.ts'
 import { move, moved, NOTHING, openWorld, places, useWorld, type World } from './world.ts'
 
 afterEach(() => failpoints.reset())
@@ -119,7 +118,7 @@ describe.each(places)('log: %s', (place) => {
   })
 
   it('saves outbox messages and runs afterCommit hooks only if the transaction commits', async () => {
-    await migrate(world.orders, allTables)
+    await migrate(world.orders, migrations)
     await using twoPhase = world.coordinator()
     const outbox = createOutbox(world.orders)
     let hooks = 0
@@ -272,7 +271,7 @@ it('prunes an abort decision only after a week', async () => {
 describe('as a retried step', () => {
   it.each(places)('a barrier in one of the databases detects the duplicate (log: %s)', async (place) => {
     await using world = await openWorld(place)
-    await migrate(world.orders, [idempotencyTables])
+    await migrate(world.orders, migrations)
     await using twoPhase = world.coordinator()
     const barrier = createParticipant(world.orders, 'default')
     const attempt = (epoch: bigint) =>
@@ -313,7 +312,7 @@ describe('the decision', () => {
   it('is flushed to disk in autocommit mode too', async () => {
     await using lazy = await freshPool({ options: '-c synchronous_commit=off', max: 1 })
     const log = postgres(lazy.pool)
-    await migrate(log, [twoPhaseTables])
+    await migrate(log, migrations)
     for (let i = 0; i < 20; i++) {
       const where = async (what: string) => {
         const { rows } = await lazy.pool.query(`select pg_current_wal_${what}_lsn() - '0/0'::pg_lsn as at`)
@@ -331,7 +330,7 @@ describe('the decision', () => {
     const { orders, payments } = world
     const pool = new pg.Pool({ connectionString: database.url })
     const log = postgres(pool)
-    await migrate(log, [twoPhaseTables])
+    await migrate(log, migrations)
     const twoPhase = twoPhaseOn(log, { participants: { orders, payments } })
     await move(twoPhase, world, 'm1')
     const armed = failpoints.arm('two-phase.deciding', 'pause', { times: 1 })
@@ -348,7 +347,7 @@ describe('the decision', () => {
     await using world = await openWorld('apart')
     using folder = tempFolder('log')
     const log = sqlite({ open: () => openSqlite(folder.file('log.db')) })
-    await migrate(log, [twoPhaseTables])
+    await migrate(log, migrations)
     const { orders, payments } = world
     const twoPhase = twoPhaseOn(log, { participants: { orders, payments } })
     const ids = Array.from({ length: 20 }, (_, i) => `m${String(i).padStart(2, '0')}`)

@@ -5,9 +5,9 @@ import { tempFolder } from '../../../../../test/support/files.ts'
 import type { TwoPhaseSetup } from '../../../../../test/support/on-store.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { migrations } from '../../../src/admin/tables/index.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import type { Store } from '../../../src/store/store.ts'
-import { twoPhaseTables } from '../../../src/workflows/two-phase/tables.ts'
 import type { TwoPhase } from '../../../src/workflows/two-phase/two-phase.ts'
 import { type Addresses, coordinatorOf, openStores, type Place } from './stores.ts'
 
@@ -27,7 +27,7 @@ export interface World extends AsyncDisposable {
 
 export async function openWorld(place: Place): Promise<World> {
   const folder = tempFolder('two-phase')
-  const fresh = () => freshPool({}, [twoPhaseTables])
+  const fresh = () => freshPool({}, 'all tables')
   const databases = [await fresh(), ...(place === 'sqlite' ? [] : [await fresh()])]
   const apart = place === 'apart' ? await fresh() : undefined
   const [payments, orders] = databases.map((d) => d.url)
@@ -38,8 +38,7 @@ export async function openWorld(place: Place): Promise<World> {
     log: apart?.url ?? '',
   }
   const stores = openStores(at)
-  for (const store of new Set([stores.log, stores.orders, stores.payments]))
-    await migrate(store, [twoPhaseTables])
+  for (const store of new Set([stores.log, stores.orders, stores.payments])) await migrate(store, migrations)
   for (const store of [stores.orders, stores.payments]) {
     await store.execute('create table moved (id text primary key)')
   }

@@ -6,8 +6,8 @@ from django.db import migrations
 
 from holdfast_client import migrate
 
-# The number of table revisions in tables.json when this migration was written. A test compares them.
-REVISIONS = 13
+# The schema version in tables.json when this migration was written. A test compares them.
+VERSION = 1
 
 
 def upgrade(apps: object, schema_editor: Any) -> None:

@@ -248,7 +248,7 @@ async function selectRows<Row extends PositionedRow>(
     const { scan, note } = await applySearch(reader, await scanOf(reader))
     return { rows: await readRows<Row>(reader, { ...scan, isOldestFirst: true }, columns, page), note }
   })
-  if (found === null) throw new HoldfastError('SCHEMA_REVISION', { capability: part, found: 0, needed: 1 })
+  if (found === null) throw new HoldfastError('SCHEMA_REVISION', { found: 0 })
   return found
 }
 

@@ -43,12 +43,12 @@ export function createContext(store: Store, options: ResolvedAdmin): Context {
   return {
     ...options,
     store,
-    async read(part, work) {
+    async read(_part, work) {
       let isInstalled = false
       try {
         return await asOwnWork(() =>
           store.transaction(async (tx) => {
-            const reader = await readerIn(tx, part, statementTimeoutMs)
+            const reader = await readerIn(tx, statementTimeoutMs)
             isInstalled = reader !== null
             return reader && work({ ...reader, redact })
           }, limits),
@@ -61,15 +61,11 @@ export function createContext(store: Store, options: ResolvedAdmin): Context {
   }
 }
 
-/** Returns a reader that runs in `tx`, or null if the tables of `part` are not installed. */
-export async function readerIn(
-  tx: BegunTransaction,
-  part: string,
-  timeoutMs: number,
-): Promise<BoundedReader | null> {
+/** Returns a reader that runs in `tx`, or null if the tables are not installed. */
+export async function readerIn(tx: BegunTransaction, timeoutMs: number): Promise<BoundedReader | null> {
   const { store } = tx
   const [row] = await tx.query<{ now_ms: unknown }>(
-    sql`select ${store.dialect.nowMs} as now_ms${settings(store, timeoutMs)} from ${store.table('revision')} where capability like ${part} limit 1`,
+    sql`select ${store.dialect.nowMs} as now_ms${settings(store, timeoutMs)} from ${store.table('schema')}`,
   )
   if (row === undefined) return null
   return { store: storeIn(tx), nowMs: Number(row.now_ms), maxCount: COUNT_MAX, redact: undefined }

@@ -4,7 +4,6 @@ import { TIMER_MAX_MS } from '../../../core/validation/option-schemas.ts'
 import { ROUNDING_MS, TTL_MIN_MS } from '../../../primitives/lease/lease-deadline.ts'
 import { FailureLogLimiter } from '../../../primitives/worker/failure-log-limiter.ts'
 import { channelOf, NotificationListener, type OpenListenClient } from '../../../store/listener.ts'
-import { requireRevision } from '../../../store/migrations/migration-runner.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import { URGENT } from '../../../store/transaction/transaction-options.ts'
@@ -19,7 +18,7 @@ import {
   removeStatement,
   renewStatement,
 } from './statements.ts'
-import { lockTables, type StoredEntry } from './tables.ts'
+import type { StoredEntry } from './tables.ts'
 import { wakersOf } from './wakers.ts'
 
 /** Without LISTEN, a waiter polls after half of the time that it has waited so far, within these limits. */
@@ -108,9 +107,11 @@ class StoreEngine implements LockEngine {
   async release(request: Pick<LockRequest, 'name' | 'holder'>): Promise<boolean> {
     const { name, holder } = request
     if (!this.#contended.delete(request)) {
-      const removed = await this.#store
-        .autocommitExecute(removeOnlyStatement(this.#store, name, holder), URGENT)
-        .catch(this.#explain)
+      const removed = await this.#store.autocommitExecute(
+        removeOnlyStatement(this.#store, name, holder),
+        URGENT,
+      )
+
       if (removed === 1) return true
     }
     return this.#remove(name, [holder])
@@ -148,21 +149,12 @@ class StoreEngine implements LockEngine {
   }
 
   #read(where: Sql, limit: number): Promise<LockInfo[]> {
-    return readHeldLocks(this.#store, where, limit).catch(this.#explain)
+    return readHeldLocks(this.#store, where, limit)
   }
 
   /** Runs with priority, because transactions that wait for this lock may have filled the pool. */
   #write<R extends object>(statement: Sql): Promise<R[]> {
-    return this.#store.autocommit<R>(statement, URGENT).catch(this.#explain)
-  }
-
-  /** Rethrows `error`, or throws SCHEMA_REVISION if the cause is a missing or incompatible lock table. */
-  readonly #explain = async (error: unknown): Promise<never> => {
-    if (!isHoldfastError(error, 'STATEMENT_FAILED')) throw error
-    const found = await this.#store
-      .transaction((tx) => requireRevision(tx, lockTables), URGENT)
-      .catch((thrown: unknown) => thrown)
-    throw isHoldfastError(found, 'SCHEMA_REVISION') ? found : error
+    return this.#store.autocommit<R>(statement, URGENT)
   }
 
   async #remove(name: string, holders: readonly string[]): Promise<boolean> {

@@ -1,6 +1,4 @@
-import { auditTables } from '../../../store/migrations/audit-tables.ts'
-import { createTables } from '../../../store/migrations/create-tables.ts'
-import type { TableSet } from '../../../store/migrations/migration-runner.ts'
+import type { Ddl } from '../../../store/migrations/ddl.ts'
 import type { QueueEntry } from '../queue.ts'
 
 /**
@@ -8,20 +6,10 @@ import type { QueueEntry } from '../queue.ts'
  * is at least the highest token that was granted. It must not decrease, so the row is never deleted.
  * `changed_ms` is on the store's clock. The index finds the held locks among all names that were ever used.
  */
-export const lockTables: TableSet = {
-  capability: 'lock',
-  needs: [auditTables],
-  migrations: [
-    {
-      revision: 1,
-      readableFrom: 1,
-      statements: createTables(({ table, index }, { dialect, bigint, updated }) => [
-        `create table ${table('lock')} (name text primary key, token ${bigint} not null, entries ${JSON_TYPE[dialect]} not null, changed_ms ${bigint} not null)${updated}`,
-        `create index ${index('lock_held')} on ${table('lock')} (name) where entries <> '[]'`,
-      ]),
-    },
-  ],
-}
+export const lockTables: Ddl = ({ table, index }, { dialect, bigint, updated }) => [
+  `create table ${table('lock')} (name text primary key, token ${bigint} not null, entries ${JSON_TYPE[dialect]} not null, changed_ms ${bigint} not null)${updated}`,
+  `create index ${index('lock_held')} on ${table('lock')} (name) where entries <> '[]'`,
+]
 
 /** An element of `entries`. Its times and token are relative to the row's `changed_ms` and `token`. */
 export interface StoredEntry extends QueueEntry {

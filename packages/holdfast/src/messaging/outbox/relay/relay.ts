@@ -1,10 +1,6 @@
 import { uniqueOwner } from '../../../primitives/lease/owner.ts'
-import { leaseTables } from '../../../primitives/lease/tables.ts'
 import { type Background, BackgroundPart } from '../../../primitives/worker/background.ts'
-import { requireRevision } from '../../../store/migrations/migration-runner.ts'
 import type { Store } from '../../../store/store.ts'
-import { deadLetterTables } from '../../dead-letters/tables.ts'
-import { outboxTables } from '../tables.ts'
 import { RELAY_DRAIN_MS, RelayLoop } from './relay-loop.ts'
 import type { ResolvedRelayOptions } from './relay-options.ts'
 import type { RelayStats } from './stats.ts'
@@ -12,11 +8,6 @@ import type { RelayStats } from './stats.ts'
 export interface Relay extends Background {
   stats(): RelayStats
 }
-
-const TABLES = [outboxTables, deadLetterTables, leaseTables]
-
-/** The table check has a timeout, so that the relay logs a warning if a migration blocks the check. */
-const CHECK_TABLES = { readOnly: true, isolation: 'read-committed', timeoutMs: 5_000 } as const
 
 /**
  * Returns a relay, which publishes the messages of the outbox named `outbox` from its start until it is stopped.
@@ -36,12 +27,6 @@ export function createRelay(store: Store, outbox: string, options: ResolvedRelay
       drainTimeoutMs: RELAY_DRAIN_MS,
     },
     async (life) => {
-      await store.transaction(
-        async (tx) => {
-          for (const set of TABLES) await requireRevision(tx, set)
-        },
-        { ...CHECK_TABLES, signal: life.stopping },
-      )
       if (life.stopping.aborted) return
       loop = new RelayLoop(life, { store, outbox, options, owner, counts })
       await loop.run()

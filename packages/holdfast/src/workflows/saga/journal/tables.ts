@@ -1,7 +1,5 @@
 import { GROUP_LENGTH } from '../../../core/error-record.ts'
-import { auditTables } from '../../../store/migrations/audit-tables.ts'
-import { createTables } from '../../../store/migrations/create-tables.ts'
-import type { TableSet } from '../../../store/migrations/migration-runner.ts'
+import type { Ddl } from '../../../store/migrations/ddl.ts'
 import { sql } from '../../../store/sql/sql.ts'
 
 const AUTO_INCREMENT = {
@@ -35,15 +33,8 @@ const AUTO_INCREMENT = {
  *
  * Columns that never change come first. If an update stays on its page, PostgreSQL does not log that prefix.
  */
-export const sagaTables: TableSet = {
-  capability: 'saga',
-  needs: [auditTables],
-  migrations: [
-    {
-      revision: 1,
-      readableFrom: 1,
-      statements: createTables(({ table, index }, { dialect, bigint, clustered, updated }) => [
-        `create table ${table('saga')} (
+export const sagaTables: Ddl = ({ table, index }, { dialect, bigint, clustered, updated }) => [
+  `create table ${table('saga')} (
   incarnation ${bigint} not null,
   started_at_ms ${bigint} not null,
   deadline_at_ms ${bigint},
@@ -89,15 +80,15 @@ export const sagaTables: TableSet = {
     when flow_key is not null then '/queue'
     else '/runner' end) stored
 )${dialect === 'postgres' ? updated : ''}`,
-        `create index ${index('saga_poll')} on ${table('saga')} (partition_name, poll_at_ms) where poll_at_ms is not null and urgency >= 0`,
-        `create index ${index('saga_flow_key')} on ${table('saga')} (name, flow_key) where flow_key is not null and held_epoch is not null`,
-        `create index ${index('saga_urgency')} on ${table('saga')} (partition_name, urgency, poll_at_ms) where poll_at_ms is not null`,
-        `create index ${index('saga_limited')} on ${table('saga')} (name, urgency, flow_key, poll_at_ms) where poll_at_ms is not null and flow_key is not null`,
-        `create unique index ${index('saga_debounce')} on ${table('saga')} (name, debounce_key, nullif(begun, 1)) where debounce_key is not null and ended_at_ms is null`,
-        `create index ${index('saga_cause')} on ${table('saga')} (name, cause, started_at_ms, id) where cause is not null`,
-        `create index ${index('saga_status')} on ${table('saga')} (status, name, started_at_ms, id) where status is not null`,
-        `create index ${index('saga_ended')} on ${table('saga')} (ended_at_ms) where ended_at_ms is not null`,
-        `create table ${table('saga_call')} (
+  `create index ${index('saga_poll')} on ${table('saga')} (partition_name, poll_at_ms) where poll_at_ms is not null and urgency >= 0`,
+  `create index ${index('saga_flow_key')} on ${table('saga')} (name, flow_key) where flow_key is not null and held_epoch is not null`,
+  `create index ${index('saga_urgency')} on ${table('saga')} (partition_name, urgency, poll_at_ms) where poll_at_ms is not null`,
+  `create index ${index('saga_limited')} on ${table('saga')} (name, urgency, flow_key, poll_at_ms) where poll_at_ms is not null and flow_key is not null`,
+  `create unique index ${index('saga_debounce')} on ${table('saga')} (name, debounce_key, nullif(begun, 1)) where debounce_key is not null and ended_at_ms is null`,
+  `create index ${index('saga_cause')} on ${table('saga')} (name, cause, started_at_ms, id) where cause is not null`,
+  `create index ${index('saga_status')} on ${table('saga')} (status, name, started_at_ms, id) where status is not null`,
+  `create index ${index('saga_ended')} on ${table('saga')} (ended_at_ms) where ended_at_ms is not null`,
+  `create table ${table('saga_call')} (
   incarnation ${bigint} not null,
   began_at_ms ${bigint} not null,
   begin_order integer not null,
@@ -120,7 +111,7 @@ export const sagaTables: TableSet = {
   finished_at_ms ${bigint},
   primary key (incarnation, position)
 )${updated}`,
-        `create table ${table('saga_signal')} (
+  `create table ${table('saga_signal')} (
   number ${AUTO_INCREMENT[dialect]},
   saga_id text not null,
   incarnation ${bigint} not null,
@@ -131,13 +122,10 @@ export const sagaTables: TableSet = {
   sent_at_ms ${bigint} not null,
   unique (incarnation, name, id)
 )`,
-        `create index ${index('saga_signal_unread')} on ${table('saga_signal')} (unread_in, number) where unread_in is not null`,
-        `create table ${table('saga_schedule')} (name text primary key, last_tick_ms ${bigint} not null, cron text not null, timezone text not null)${clustered}`,
-        `create table ${table('saga_flow')} (flow_key text primary key, window_at_ms ${bigint} not null, used integer not null)${clustered}`,
-      ]),
-    },
-  ],
-}
+  `create index ${index('saga_signal_unread')} on ${table('saga_signal')} (unread_in, number) where unread_in is not null`,
+  `create table ${table('saga_schedule')} (name text primary key, last_tick_ms ${bigint} not null, cron text not null, timezone text not null)${clustered}`,
+  `create table ${table('saga_flow')} (flow_key text primary key, window_at_ms ${bigint} not null, used integer not null)${clustered}`,
+]
 
 function waitsFor(...reasons: readonly string[]) {
   const statuses = reasons.flatMap((reason) => [`'running/${reason}'`, `'compensating/${reason}'`])

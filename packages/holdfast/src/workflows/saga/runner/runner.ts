@@ -3,10 +3,8 @@ import { isPermanent } from '../../../core/errors/errors.ts'
 import { Wakeup } from '../../../core/time/wakeup.ts'
 import { decodeResult } from '../../../core/validation/codec.ts'
 import type { HeldLease } from '../../../primitives/lease/held-lease.ts'
-import { leaseTables } from '../../../primitives/lease/tables.ts'
 import { BackgroundPart, type Life } from '../../../primitives/worker/background.ts'
 import { runTogether } from '../../../primitives/worker/run-together.ts'
-import { requireRevision } from '../../../store/migrations/migration-runner.ts'
 import type { Store } from '../../../store/store.ts'
 import { contextOf } from '../calls/context-of.ts'
 import type { AnySaga } from '../definition.ts'
@@ -18,7 +16,6 @@ import { SagaRun } from '../execution/saga-run.ts'
 import { AlreadyStarted, Journal, type JournalStats, WriteOutcomeUnknown } from '../journal/journal.ts'
 import type { Guard } from '../journal/journal-statements.ts'
 import { isReady, type NewSaga, type SagaEnd, type SagaRow } from '../journal/rows.ts'
-import { sagaTables } from '../journal/tables.ts'
 import { addRunner, type LocalRunner, wakeRunners } from '../local-runners.ts'
 import { announceResult } from '../results.ts'
 import type { ClaimedSaga } from './claim.ts'
@@ -42,9 +39,6 @@ export interface SagaRunnerStats extends JournalStats {
 }
 
 const DRAIN_MS = 5_000
-
-/** The table check has a timeout, so that the runner logs an error if a migration blocks the check. */
-const CHECK_TABLES = { readOnly: true, isolation: 'read-committed', timeoutMs: 5_000 } as const
 
 /**
  * Runs sagas from `start` until `stop`. Any number of processes can run sagas; they share the partitions.
@@ -189,13 +183,6 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
 
   async #run(life: Life): Promise<void> {
     const [store, options] = [this.#store, this.#options]
-    await store.transaction(
-      async (tx) => {
-        await requireRevision(tx, leaseTables)
-        await requireRevision(tx, sagaTables)
-      },
-      { ...CHECK_TABLES, signal: life.stopping },
-    )
     const partitions = new Partitions(life, store, options, {
       onOpen: () => this.#wakeup.notify(),
       onDrain: (partition) => this.#drain(partition),

@@ -6,7 +6,7 @@ import { createOutbox, type TestRelayOptions } from '../../../../../../test/supp
 import { openStoreAt, type StoreAt } from '../../../../../../test/support/store-at.ts'
 import { freshStore, storeKinds } from '../../../../../../test/support/stores.ts'
 import { until } from '../../../../../../test/support/wait.ts'
-import { allTables } from '../../../../src/admin/tables/index.ts'
+import { migrations } from '../../../../src/admin/tables/index.ts'
 import { type Logger, silentLog } from '../../../../src/core/diagnostics/log.ts'
 import { HoldfastError } from '../../../../src/core/errors/errors.ts'
 import type { Broker } from '../../../../src/messaging/broker/broker.ts'
@@ -30,8 +30,8 @@ afterEach(async () => {
   await opened[Symbol.asyncDispose]()
 })
 
-async function open(kind: 'sqlite' | 'postgres', tables = allTables): Promise<void> {
-  opened = await freshStore(kind, { tables })
+async function open(kind: 'sqlite' | 'postgres', isMigrated = true): Promise<void> {
+  opened = await freshStore(kind, { isMigrated })
   store = opened.store
 }
 
@@ -57,12 +57,12 @@ function logger(): { log: Logger; lines: string[] } {
 
 describe.each(storeKinds)('a relay on %s', (kind) => {
   it('starts to work when the migration has run', async () => {
-    await open(kind, [])
+    await open(kind, false)
     const { log, lines } = logger()
     const relay = start({ log })
     await until(() => relay.health().lastError?.includes('SCHEMA_REVISION') ?? false)
     expect(relay.health()).toMatchObject({ state: 'starting', lastSuccess: undefined })
-    await migrate(store, allTables)
+    await migrate(store, migrations)
     await publish(1)
     await relay.ready
     await until(() => seen.length === 1)
@@ -191,23 +191,20 @@ describe('a relay on postgres', () => {
     await relay.stop()
   })
 
-  it.each(['holdfast_revision', 'holdfast_lease'])(
-    'logs that %s is locked, and starts once it is unlocked',
-    async (table) => {
-      const client = new pg.Client({ connectionString: opened.at })
-      await client.connect()
-      await client.query(`begin; lock table ${table} in access exclusive mode`)
-      const { log, lines } = logger()
-      const relay = start({ log })
-      await until(() => lines.length > 0, { deadlineMs: 20_000 })
-      expect(lines[0]).toMatch(/^warn: could not .*; retrying: /)
-      expect(relay.health().state).toBe('starting')
-      await client.query('rollback')
-      await client.end()
-      await publish(1)
-      await until(() => seen.length === 1, { deadlineMs: 20_000 })
-    },
-  )
+  it.each(['holdfast_lease'])('logs that %s is locked, and starts once it is unlocked', async (table) => {
+    const client = new pg.Client({ connectionString: opened.at })
+    await client.connect()
+    await client.query(`begin; lock table ${table} in access exclusive mode`)
+    const { log, lines } = logger()
+    const relay = start({ log })
+    await until(() => lines.length > 0, { deadlineMs: 20_000 })
+    expect(lines[0]).toMatch(/^warn: could not .*; retrying: /)
+    expect(relay.health().state).toBe('starting')
+    await client.query('rollback')
+    await client.end()
+    await publish(1)
+    await until(() => seen.length === 1, { deadlineMs: 20_000 })
+  })
 
   it('continues after the server has closed all its connections', async () => {
     const relay = start({ log: silentLog })

@@ -4,7 +4,6 @@ import { sqlite } from '../../../../../../test/support/store-engines.ts'
 import { until } from '../../../../../../test/support/wait.ts'
 import { readInFlight } from '../../../../src/admin/api/queries/sagas-in-flight.ts'
 import { judgeSagas, readSagaFacts } from '../../../../src/cli/doctor/sagas.ts'
-import { migrate } from '../../../../src/store/migrations/migration-runner.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import type { Store } from '../../../../src/store/store.ts'
 import { saga } from '../engine.ts'
@@ -86,6 +85,5 @@ describe.each(stores)('readInFlight on $name', ({ open }) => {
 
 it('readSagaFacts returns undefined for a store without saga tables', async () => {
   await using store = sqlite({ open: () => openSqlite(':memory:') })
-  await migrate(store, [])
   expect(await readSagaFacts(store)).toBeUndefined()
 })

@@ -2,7 +2,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, expectTypeOf, it } fr
 import { startFixture } from '../../../../../../test/support/process.ts'
 import { isStopped } from '../../../../../../test/support/process-killer.ts'
 import { until } from '../../../../../../test/support/wait.ts'
-import { allTables } from '../../../../src/admin/tables/index.ts'
+import { migrations } from '../../../../src/admin/tables/index.ts'
 import { failpoints } from '../../../../src/api/testing/index.ts'
 import { migrate } from '../../../../src/store/migrations/migration-runner.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
@@ -18,7 +18,7 @@ const PROCESS = new URL('./two-phase-process.ts', import.meta.url)
 /** Opens the databases. The journal is in `orders`, and `place` selects the location of the decision log. */
 async function open(place: (typeof PLACES)[number]) {
   const world = await openWorld(place)
-  for (const store of new Set([world.orders, world.log])) await migrate(store, allTables)
+  for (const store of new Set([world.orders, world.log])) await migrate(store, migrations)
   for (const store of [world.orders, world.payments]) {
     for (const table of EFFECTS) await store.execute(table)
   }

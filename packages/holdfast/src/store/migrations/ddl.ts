@@ -1,0 +1,54 @@
+import { compileSql } from '../sql/sql.ts'
+import type { Store } from '../store.ts'
+
+/** Builds statements that create or change tables, for every database from one definition. */
+export type Ddl = (names: MigrationNames, syntax: TableSyntax) => readonly string[]
+
+export interface MigrationNames {
+  /** Returns the quoted table name with its schema, such as `"audit"."holdfast_outbox"`. */
+  table(name: string): string
+  /** Like `table`, for a function or an existing index. */
+  nameOf(name: string): string
+  /** Returns the quoted index name without a schema. PostgreSQL always uses the schema of the table. */
+  index(name: string): string
+}
+
+/** The parts of CREATE TABLE that differ between databases. */
+interface TableSyntax {
+  readonly dialect: 'postgres' | 'sqlite'
+  /** The type of a 64-bit integer. */
+  readonly bigint: string
+  /** Append this to CREATE TABLE to store the rows in primary key order. Empty on PostgreSQL. */
+  readonly clustered: string
+  /**
+   * Append this to CREATE TABLE if the rows are updated often. PostgreSQL then leaves free space in each
+   * page, which makes updates cheaper.
+   */
+  readonly updated: string
+}
+
+const SYNTAX: Readonly<Record<TableSyntax['dialect'], TableSyntax>> = {
+  postgres: { dialect: 'postgres', bigint: 'bigint', clustered: '', updated: ' with (fillfactor = 50)' },
+  sqlite: {
+    dialect: 'sqlite',
+    bigint: 'integer',
+    clustered: ' without rowid',
+    updated: ' without rowid',
+  },
+}
+
+export function namesOf({ dialect, table, tableName }: Store): MigrationNames {
+  const nameOf = (name: string): string => compileSql(table(name), dialect).text
+  return { table: nameOf, nameOf, index: (name) => dialect.quoteName(tableName(name)) }
+}
+
+export function buildDdl(store: Store, ddl: Ddl, names = namesOf(store)): readonly string[] {
+  return ddl(names, SYNTAX[store.dialect.name])
+}
+
+/** The name of the schema is part of the body, and could contain any fixed delimiter. */
+export function quoteBody(body: string): string {
+  let tag = 'holdfast'
+  while (body.includes(`$${tag}$`)) tag += '_'
+  return `$${tag}$\n${body} $${tag}$`
+}

@@ -1,0 +1,121 @@
+/**
+ * The SQL of migrations. `migrate`, `holdfast migrate --print` and Python all run the same statements.
+ *
+ * On PostgreSQL, each version is one DO block that first reads the stored version. The block is therefore atomic
+ * in any migration tool, and does nothing if it runs again.
+ */
+import type { Store } from '../store.ts'
+import { buildDdl, type Ddl, type MigrationNames, namesOf, quoteBody } from './ddl.ts'
+import { createSchema, literal, revokeDefaultGrants } from './private-schema.ts'
+
+/**
+ * The change to one schema version. Versions count from 1 and are never edited once released.
+ *
+ * `readableFrom` lets old and new code run together during a deploy. For example,
+ * `{ version: 3, readableFrom: 2 }` means that code for version 2 still works after migration 3. For a
+ * breaking migration, set both fields to the same number.
+ */
+export interface Migration {
+  readonly version: number
+  readonly readableFrom: number
+  /** These run in one transaction and block their tables, so they must not read or rewrite rows. */
+  readonly statements: Ddl
+  /** These run after the transactions of all versions. The code must be correct without them. */
+  readonly outside?: (names: MigrationNames) => readonly OutsideStep[]
+}
+
+/** Slow work that PostgreSQL does outside a transaction. It can be killed at any time, and run again. */
+export interface OutsideStep {
+  readonly name: string
+  /** An SQL condition. The catalog is the only record of the step, so a kill cannot make the record wrong. */
+  readonly isDone: string
+  readonly statements: readonly string[]
+  /** Does the same in a transaction, for a database that has only one writer. */
+  readonly blocking: string
+}
+
+/**
+ * The total wait for the locks of one version. Writers queue behind a waiting migration for this long. It is below
+ * PostgreSQL's `deadlock_timeout`, so the migration gives up before a writer can become the victim of a deadlock.
+ */
+export const LOCK_WAIT_MS = 900
+
+/** Concurrent CREATE TABLE IF NOT EXISTS statements can violate a unique index of the catalog. */
+const SERIALIZE = 'perform pg_advisory_xact_lock(7165063410257821)'
+
+/** Builds an index without blocking writers. `definition` is the text after the table, such as `(topic)`. */
+export function concurrentIndex(
+  { table, index, nameOf }: MigrationNames,
+  { name, on, definition }: Readonly<Record<'name' | 'on' | 'definition', string>>,
+): OutsideStep {
+  const isValid = `(select indisvalid from pg_index where indexrelid = to_regclass(${literal(nameOf(name))}))`
+  const rest = `if not exists ${index(name)} on ${table(on)} ${definition}`
+  // A killed build leaves an invalid index. A running build has one too, but still holds its lock on the table.
+  const dropInvalid = block([
+    `if ${isValid} is not false then return; end if`,
+    `lock table ${table(on)} in share update exclusive mode nowait`,
+    `set local lock_timeout = ${LOCK_WAIT_MS}`,
+    `if not ${isValid} then drop index ${nameOf(name)}; end if`,
+  ])
+  return {
+    name: `index ${name}`,
+    isDone: `${isValid} is true`,
+    statements: [dropInvalid, `create index concurrently ${rest}`],
+    blocking: `create index ${rest}`,
+  }
+}
+
+/** Creates the schema and the table of the version. Other migrations then wait until this transaction ends. */
+export function preludeSql(store: Store): string {
+  const create = `create table if not exists ${namesOf(store).table('schema')} (id integer primary key, version integer not null, readable_from integer not null)`
+  return store.dialect.name === 'sqlite' ? create : block([SERIALIZE, ...createSchema(store), create])
+}
+
+/** Returns the statements of one version's transaction. */
+export function versionSql(
+  store: Store,
+  { version, readableFrom, statements, outside }: Migration,
+): string[] {
+  const names = namesOf(store)
+  const changes = buildDdl(store, statements)
+  const record = `insert into ${names.table('schema')} as stored (id, version, readable_from) values (1, ${version}, ${readableFrom})
+  on conflict (id) do update set version = excluded.version, readable_from = excluded.readable_from where stored.version < excluded.version`
+  if (store.dialect.name === 'sqlite')
+    return [
+      // SQLite has no conditional blocks.
+      ...changes.map((text) => text.replace(/^create (table|(unique )?index)/, '$& if not exists')),
+      ...(outside?.(names) ?? []).map((step) => step.blocking),
+      record,
+    ]
+  const limitWait = `perform set_config('lock_timeout', greatest(1, ${LOCK_WAIT_MS} - date_part('epoch', clock_timestamp() - began) * 1000)::integer::text, true)`
+  const body = [
+    SERIALIZE,
+    `if exists (select from ${names.table('schema')} where version >= ${version}) then return; end if`,
+    'began := clock_timestamp()',
+    // Nobody can wait for the tables of the first version.
+    ...(version === 1
+      ? [limitWait, ...changes, ...revokeDefaultGrants(store)]
+      : changes.flatMap((change) => [limitWait, change])),
+    record,
+    "perform set_config('lock_timeout', former_timeout, true)",
+  ]
+  return [block(body, "declare began timestamptz; former_timeout text := current_setting('lock_timeout');\n")]
+}
+
+export function outsideSteps(store: Store, migrations: readonly Migration[]): OutsideStep[] {
+  if (store.dialect.name === 'sqlite') return []
+  return migrations.flatMap(({ outside }) => outside?.(namesOf(store)) ?? [])
+}
+
+/** Returns the script for a team's own migration tool. Does not access the database. */
+export function printMigrations(store: Store, migrations: readonly Migration[], isOutside = false): string {
+  const statements = isOutside
+    ? outsideSteps(store, migrations).flatMap((step) => step.statements)
+    : [preludeSql(store), ...migrations.flatMap((migration) => versionSql(store, migration))]
+  // drizzle-kit splits a file at this comment. BEGIN and COMMIT would end the transaction of the tool.
+  return statements.map((statement) => `${statement};\n`).join('--> statement-breakpoint\n')
+}
+
+function block(statements: readonly string[], declarations = ''): string {
+  return `do ${quoteBody(`${declarations}begin\n${statements.join(';\n')};\nend`)}`
+}

@@ -1,0 +1,75 @@
+/**
+ * The one check of the schema version. A store passes it before its first write:
+ *
+ * - run-transaction.ts checks before it opens a transaction that may write.
+ * - orm/call-in.ts checks in a transaction that is already open, because a second connection may not be free.
+ *
+ * Each cleanup of a worker checks again, so a running worker also notices an incompatible migration.
+ */
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { sql } from '../sql/sql.ts'
+import type { Store, Transaction, TransactionOptions } from '../store.ts'
+import { execute, query, runSteps, type Steps } from './steps.ts'
+
+/** The version that this code needs. `admin/tables` has its migrations. */
+export const SCHEMA_VERSION = 1
+
+export interface SchemaVersion {
+  /** The version in the database, or 0 if the tables were never installed. */
+  readonly found: number
+  readonly needed: number
+  readonly state: 'current' | 'missing' | 'older' | 'newer' | 'unreadable'
+}
+
+/** @throws SCHEMA_REVISION if the tables are missing, too old, or too new for this code */
+export function* checkSchemaVersion(tx: Transaction): Steps<void> {
+  const { schemaCheck, dialect, table } = tx.store
+  try {
+    // SQLite does not wait for the write lock if a deferred transaction has already read.
+    if (tx.joined && dialect.singleWriter) yield* execute(tx, sql`delete from ${table('schema')} where 0`)
+    const stored = yield* readSchemaVersion(tx)
+    if (stored.state !== 'current' && stored.state !== 'newer') throw schemaError(stored)
+    schemaCheck.state = 'passed'
+  } catch (error) {
+    if (isHoldfastError(error, 'SCHEMA_REVISION')) schemaCheck.state = 'failed'
+    throw error
+  }
+}
+
+/** Runs the check now, even if the store has passed it before. */
+export function requireSchema(
+  store: Store,
+  limits?: Pick<TransactionOptions, 'timeoutMs' | 'signal'>,
+): Promise<void> {
+  return store.transaction(async (tx) => runSteps(checkSchemaVersion(tx)), { ...limits, readOnly: true })
+}
+
+/** Every release reads these two columns, so they must never change. */
+export function* readSchemaVersion(tx: Transaction, needed = SCHEMA_VERSION): Steps<SchemaVersion> {
+  const [row] = yield* query(tx, sql`select version, readable_from from ${tx.store.table('schema')}`)
+  const found = Number(row?.version ?? 0)
+  return { found, needed, state: stateOf(found, needed, Number(row?.readable_from ?? 0)) }
+}
+
+/** Reads the version, also of a database that was never migrated. */
+export function findSchemaVersion(store: Store, needed = SCHEMA_VERSION): Promise<SchemaVersion> {
+  return store
+    .transaction(async (tx) => runSteps(readSchemaVersion(tx, needed)), { readOnly: true })
+    .catch((error: unknown) => {
+      if (isHoldfastError(error, 'SCHEMA_REVISION')) return { found: 0, needed, state: 'missing' }
+      throw error
+    })
+}
+
+export function schemaError({ found, needed }: SchemaVersion): HoldfastError {
+  return new HoldfastError('SCHEMA_REVISION', { found, needed })
+}
+
+/** Older code can use newer tables if it needs version `readableFrom` or later. */
+export function stateOf(found: number, needed: number, readableFrom: number): SchemaVersion['state'] {
+  if (!Number.isInteger(found)) return 'unreadable'
+  if (found === 0) return 'missing'
+  if (found < needed) return 'older'
+  if (found === needed) return 'current'
+  return readableFrom > needed ? 'unreadable' : 'newer'
+}

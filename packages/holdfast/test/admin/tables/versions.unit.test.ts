@@ -1,0 +1,32 @@
+/**
+ * Keeps released schema versions unchanged. If this test fails, add a migration instead of updating the
+ * recorded file: docs/contributing/migrations.md.
+ */
+import { readdirSync } from 'node:fs'
+import { expect, it } from 'vitest'
+import { postgres, sqlite } from '../../../../../test/support/store-engines.ts'
+import { migrations } from '../../../src/admin/tables/index.ts'
+import { printMigrations } from '../../../src/store/migrations/migration-sql.ts'
+import { SCHEMA_VERSION } from '../../../src/store/transaction/schema-check.ts'
+
+const never = (): never => {
+  throw new Error('does not connect')
+}
+const versions = [postgres({ connect: never }), sqlite({ open: never })].flatMap((store) =>
+  migrations.map((migration) => ({
+    file: `${migration.version}.${store.dialect.name}.sql`,
+    text: printMigrations(store, [migration]),
+  })),
+)
+
+it.each(versions)('keeps the SQL of $file', async ({ file, text }) => {
+  await expect(text).toMatchFileSnapshot(`versions/${file}`)
+})
+
+it('keeps every recorded version, up to the one that the code needs', () => {
+  const recorded = readdirSync(new URL('versions', import.meta.url))
+  expect(versions.map(({ file }) => file)).toEqual(expect.arrayContaining(recorded))
+  expect(migrations.map(({ version }) => version)).toEqual(
+    Array.from({ length: SCHEMA_VERSION }, (_, i) => i + 1),
+  )
+})

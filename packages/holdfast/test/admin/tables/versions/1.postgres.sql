@@ -1,0 +1,328 @@
+do $holdfast$
+begin
+perform pg_advisory_xact_lock(7165063410257821);
+create table if not exists "holdfast_schema" (id integer primary key, version integer not null, readable_from integer not null);
+end $holdfast$;
+--> statement-breakpoint
+do $holdfast_$
+declare began timestamptz; former_timeout text := current_setting('lock_timeout');
+begin
+perform pg_advisory_xact_lock(7165063410257821);
+if exists (select from "holdfast_schema" where version >= 1) then return; end if;
+began := clock_timestamp();
+perform set_config('lock_timeout', greatest(1, 900 - date_part('epoch', clock_timestamp() - began) * 1000)::integer::text, true);
+create table "holdfast_lease" (scope text not null, name text not null, owner text not null, epoch bigint not null, until_ms bigint not null, ttl_ms bigint not null default 10000, primary key (scope, name)) with (fillfactor = 50);
+create table "holdfast_idempotency_record" (scope text not null, id text not null, phase text not null, epoch bigint not null, result text, recorded_at_ms bigint not null, primary key (scope, id, phase));
+create index "holdfast_idempotency_record_recorded" on "holdfast_idempotency_record" using brin (recorded_at_ms) with (pages_per_range = 32);
+create table "holdfast_fence" (resource text primary key, token bigint not null, holder text not null) with (fillfactor = 50);
+create table "holdfast_outbox" (
+  name text not null,
+  partition_no integer not null,
+  has_random_id smallint not null default 0,
+  sequence bigint generated always as identity,
+  published_at_ms bigint not null default (extract(epoch from clock_timestamp()) * 1000)::bigint,
+  message_id text not null,
+  topic text not null,
+  message_key text,
+  payload text not null,
+  headers text,
+  primary key (name, partition_no, sequence)
+) with (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 2000, autovacuum_vacuum_cost_delay = 0, autovacuum_analyze_scale_factor = 0, autovacuum_analyze_threshold = 20000);
+create table "holdfast_outbox_later" (
+  id bigint generated always as identity primary key,
+  name text not null,
+  partition_no integer not null,
+  due_at_ms bigint not null,
+  published_at_ms bigint not null default (extract(epoch from clock_timestamp()) * 1000)::bigint,
+  message_id text not null,
+  topic text not null,
+  message_key text,
+  payload text not null,
+  headers text
+) with (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 2000, autovacuum_vacuum_cost_delay = 0, autovacuum_analyze_scale_factor = 0, autovacuum_analyze_threshold = 20000);
+create index "holdfast_outbox_later_due" on "holdfast_outbox_later" (partition_no, name, due_at_ms, id);
+create table "holdfast_outbox_parked" (
+  name text not null,
+  partition_no integer not null,
+  sequence bigint not null,
+  key_queue text not null,
+  attempts integer not null,
+  published_at_ms bigint not null,
+  message_id text not null,
+  topic text not null,
+  message_key text,
+  payload text not null,
+  headers text,
+  error text,
+  primary key (partition_no, sequence)
+) with (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 2000, autovacuum_vacuum_cost_delay = 0, autovacuum_analyze_scale_factor = 0, autovacuum_analyze_threshold = 20000);
+create index "holdfast_outbox_parked_key_queue" on "holdfast_outbox_parked" (key_queue, name, sequence);
+create table "holdfast_outbox_key_queue" (
+  key_queue text not null,
+  name text not null,
+  partition_no integer not null,
+  due_at_ms bigint not null,
+  primary key (key_queue, name)
+) with (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 2000, autovacuum_vacuum_cost_delay = 0, autovacuum_analyze_scale_factor = 0, autovacuum_analyze_threshold = 20000);
+create index "holdfast_outbox_key_queue_due" on "holdfast_outbox_key_queue" (partition_no, name, due_at_ms);
+create table "holdfast_dead_letter" (
+  id text primary key,
+  source text not null,
+  partition_no integer,
+  attempts integer not null,
+  retry_requested integer not null default 0,
+  is_overtaken integer not null default 0,
+  failed_at_ms bigint not null default (extract(epoch from clock_timestamp()) * 1000)::bigint,
+  published_at_ms bigint,
+  message_id text not null,
+  topic text not null,
+  message_key text,
+  payload text not null,
+  headers text,
+  reason text not null,
+  cause text not null default '',
+  error text
+);
+create index "holdfast_dead_letter_source" on "holdfast_dead_letter" (source, failed_at_ms, id);
+create index "holdfast_dead_letter_topic" on "holdfast_dead_letter" (topic, failed_at_ms, id);
+create index "holdfast_dead_letter_cause" on "holdfast_dead_letter" (topic, cause, failed_at_ms, id);
+create index "holdfast_dead_letter_key" on "holdfast_dead_letter" (substr(message_key, 1, 200), failed_at_ms, id);
+create index "holdfast_dead_letter_retry" on "holdfast_dead_letter" (source, topic, failed_at_ms) where retry_requested = 1;
+create index "holdfast_dead_letter_in_order" on "holdfast_dead_letter" (source, topic, partition_no) where is_overtaken = 0;
+create table "holdfast_inbox_attempt" (scope text not null, id text not null, phase text not null, attempts integer not null, started_at_ms bigint not null, primary key (scope, id, phase));
+create index "holdfast_inbox_attempt_started" on "holdfast_inbox_attempt" (started_at_ms);
+create table "holdfast_inbox_session" (scope text not null, partition_no integer not null, owner text not null, primary key (scope, partition_no));
+create table "holdfast_inbox_parked" (scope text not null, topic text not null, partition_no integer not null, key_queue text not null, sequence bigint not null, attempt integer not null, parked_at_ms bigint not null, due_at_ms bigint not null, published_at_ms text not null, message_id text not null, message_key text, headers text not null, payload text not null, error text, request text, primary key (message_id, scope, topic));
+create index "holdfast_inbox_parked_key_queue" on "holdfast_inbox_parked" (partition_no, scope, topic, key_queue, sequence);
+create index "holdfast_inbox_parked_request" on "holdfast_inbox_parked" (scope) where request is not null;
+create table "holdfast_queue_head" (id integer primary key, next_offset bigint not null default 0, broker text) with (fillfactor = 50);
+create table "holdfast_queue_topic" (topic text primary key, removed bigint not null);
+create table "holdfast_queue_group" (id bigint primary key, topic text not null, group_name text not null, partitions integer not null, unique (topic, group_name));
+create table "holdfast_queue_message" (log_offset bigint not null, published_at_ms bigint not null, appended_at_ms bigint not null, partition_no smallint not null, has_random_id smallint not null default 0, topic text not null, message_id text not null, message_key text, payload text not null, headers text, primary key (topic, log_offset));
+create table "holdfast_queue_pending" (group_id bigint not null, log_offset bigint not null, appended_at_ms bigint not null, partition_no integer not null, primary key (group_id, partition_no, log_offset)) with (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 2000, autovacuum_vacuum_cost_delay = 0, autovacuum_analyze_scale_factor = 0, autovacuum_analyze_threshold = 20000);
+create function "holdfast_queue_step" (outbox_name text, channel text, sender text, now_ms bigint, is_check boolean, tail_topic text, tail_offset bigint, tail_at_ms bigint, groups bigint[], parts integer[], topics text[], afters bigint[], limits integer[], helds integer[])
+returns table (subscription integer, moved integer, is_more boolean, is_lost boolean, due_ms bigint, route text, log_offset bigint, appended_at_ms bigint, published_at_ms bigint, has_random_id smallint, message_id text, message_key text, payload text, headers text, bytes integer)
+language plpgsql set enable_seqscan = off set enable_bitmapscan = off set plan_cache_mode = force_generic_plan set jit = off as $holdfast$
+#variable_conflict use_column
+declare first_offset bigint; moved_bytes bigint;
+begin
+  subscription := 0;
+  moved := 0;
+  if outbox_name is not null and exists (select from "holdfast_outbox" where name = outbox_name) then
+    select next_offset, broker into first_offset, route from "holdfast_queue_head" where id = 1 for no key update skip locked;
+    if not found then
+      is_more := false;
+      moved := null;
+    elsif route is null then
+      with taken as (
+        delete from "holdfast_outbox" where ctid = any(array(
+          select place from generate_series(0, 15) as p, lateral (
+            select ctid as place, sum(octet_length(payload)) over (order by sequence rows unbounded preceding) - octet_length(payload) as bytes_before
+            from "holdfast_outbox" where name = outbox_name and partition_no = p order by sequence limit 64) as first_rows
+          where bytes_before < 1048576))
+        returning sequence, published_at_ms, partition_no, has_random_id, topic, message_id, message_key, payload, headers
+      ), logged as (
+        insert into "holdfast_queue_message" (log_offset, published_at_ms, appended_at_ms, partition_no, has_random_id, topic, message_id, message_key, payload, headers)
+        select first_offset + row_number() over (order by sequence) - 1, published_at_ms, now_ms, partition_no, has_random_id, topic, message_id, message_key, payload, headers from taken
+        returning log_offset, partition_no, topic, octet_length(payload) as bytes
+      ), added as (
+        insert into "holdfast_queue_pending" (group_id, log_offset, appended_at_ms, partition_no)
+        select g.id, log_offset, now_ms, partition_no % g.partitions from logged, lateral (select id, partitions from "holdfast_queue_group" where topic = logged.topic offset 0) as g
+      )
+      select count(*), sum(bytes) into moved, moved_bytes from logged;
+      is_more := moved >= 64 or moved_bytes >= 1048576;
+      update "holdfast_queue_head" set next_offset = next_offset + moved where id = 1;
+      -- The move is atomic, and the commit of any handler that depends on it also makes it durable.
+      perform set_config('synchronous_commit', 'off', true), pg_notify(channel, sender);
+    end if;
+  end if;
+  if is_check and outbox_name is not null then
+    select min(due_at_ms) - now_ms into due_ms from generate_series(0, 15) as p, lateral (
+      select due_at_ms from "holdfast_outbox_later" where partition_no = p and name = outbox_name order by due_at_ms limit 1) as first_due;
+  end if;
+  is_lost := tail_topic is not null and coalesce(
+    (select appended_at_ms <> tail_at_ms from "holdfast_queue_message" where topic = tail_topic and log_offset = tail_offset),
+    (select next_offset <= tail_offset from "holdfast_queue_head" where id = 1), true);
+  if is_check and not is_lost then
+    is_lost := exists (select from unnest(groups, parts, afters, helds) as s (id, part, after, held)
+      where (select 1 from "holdfast_queue_group" where id = s.id) is null
+        or (select count(*) from "holdfast_queue_pending" where group_id = s.id and partition_no = s.part and log_offset <= s.after) > s.held);
+  end if;
+  return next;
+  return query select s.number::integer, null::integer, null::boolean, null::boolean, null::bigint, null::text,
+      m.log_offset, m.appended_at_ms, m.published_at_ms, m.has_random_id, m.message_id, m.message_key, m.payload, m.headers, m.bytes
+    from unnest(groups, parts, topics, afters, limits) with ordinality as s (id, part, topic, after, most, number), lateral (
+      select l.*, sum(l.bytes) over (order by p.log_offset rows unbounded preceding) - l.bytes as bytes_before
+      from (select log_offset from "holdfast_queue_pending" where group_id = s.id and partition_no = s.part and log_offset > s.after order by log_offset limit s.most) as p,
+        lateral (select *, octet_length(payload) + coalesce(octet_length(headers), 0) as bytes from "holdfast_queue_message" where topic = s.topic and log_offset = p.log_offset offset 0) as l) as m
+    where m.bytes_before < 4194304;
+end $holdfast$;
+create function "holdfast_queue_claim" (of_group bigint, part integer, at_offset bigint, at_ms bigint, lease_scope text, lease_epoch bigint, lease_owner text, run integer) returns integer
+language plpgsql set enable_seqscan = off as $holdfast$
+declare claimed integer;
+begin
+  delete from "holdfast_queue_pending" where group_id = of_group and partition_no = part and log_offset = at_offset and appended_at_ms = at_ms
+    and exists (select from "holdfast_lease" where scope = lease_scope and name = part::text and epoch = lease_epoch and owner = lease_owner);
+  get diagnostics claimed = row_count;
+  if claimed < 1 or run <> date_part('microseconds', pg_postmaster_start_time())::integer then
+    raise 'the message is finished, or belongs to another consumer now' using errcode = '55000';
+  end if;
+  return claimed;
+end $holdfast$;
+create function "holdfast_queue_claim_all" (of_group bigint, part integer, offsets bigint[], times bigint[], lease_scope text, lease_epoch bigint, lease_owner text, run integer) returns integer
+language plpgsql set enable_seqscan = off set plan_cache_mode = force_generic_plan as $holdfast$
+declare claimed integer;
+begin
+  delete from "holdfast_queue_pending" where group_id = of_group and partition_no = part and log_offset = any(offsets) and appended_at_ms = times[array_position(offsets, log_offset)]
+    and exists (select from "holdfast_lease" where scope = lease_scope and name = part::text and epoch = lease_epoch and owner = lease_owner);
+  get diagnostics claimed = row_count;
+  if claimed < cardinality(offsets) or run <> date_part('microseconds', pg_postmaster_start_time())::integer then
+    raise 'the message is finished, or belongs to another consumer now' using errcode = '55000';
+  end if;
+  return claimed;
+end $holdfast$;
+create table "holdfast_two_phase_log" (name text primary key, id text not null, verified text not null default '{}', pruned_before_ms bigint not null default 0);
+create table "holdfast_two_phase" (id text primary key, log text not null, decision text not null, participants text not null, decided_by text not null, begun_at_ms bigint not null, decided_at_ms bigint not null, finished_at_ms bigint, lost_in text, xid bigint);
+create index "holdfast_two_phase_open" on "holdfast_two_phase" (log, begun_at_ms, id) where finished_at_ms is null;
+create index "holdfast_two_phase_finished" on "holdfast_two_phase" (log, decision, begun_at_ms, id) where finished_at_ms is not null;
+create table "holdfast_two_phase_receipt" (log text not null, participant text not null, begun_at_ms bigint not null, id text not null, primary key (log, participant, begun_at_ms, id));
+create table "holdfast_two_phase_pruned" (log text not null, participant text not null, before_ms bigint not null, primary key (log, participant));
+create table "holdfast_lock" (name text primary key, token bigint not null, entries jsonb not null, changed_ms bigint not null) with (fillfactor = 50);
+create index "holdfast_lock_held" on "holdfast_lock" (name) where entries <> '[]';
+create table "holdfast_id_counter" (name text not null, instance integer not null, next_sequence bigint not null, primary key (name, instance)) with (fillfactor = 50);
+create table "holdfast_saga" (
+  incarnation bigint not null,
+  started_at_ms bigint not null,
+  deadline_at_ms bigint,
+  parent_incarnation bigint,
+  priority integer not null default 0,
+  id text primary key,
+  name text not null,
+  partition_name text not null,
+  parent_id text,
+  flow_key text,
+  debounce_key text,
+  input_hash text,
+  input text,
+  continues text,
+  context text,
+  events smallint not null default 0,
+  begun smallint not null default 0,
+  crashes integer not null default 0,
+  cancel smallint not null default 0,
+  due_at_ms bigint,
+  held_epoch bigint,
+  ended_at_ms bigint,
+  state text not null,
+  output text,
+  reason text,
+  poll_at_ms bigint generated always as (case
+    when state not in ('running', 'compensating') or held_epoch is not null then null
+    when events > 0 then 0
+    else due_at_ms end) stored,
+  urgency integer generated always as (cancel * 10000 + priority * 2 + begun) stored,
+  cause text generated always as (case
+    when (state = 'stuck' or (state = 'failed' and parent_id is null)) and reason like '{"group":"%'
+    then substr(reason, 11, 10) end) stored,
+  status text generated always as (state || case
+    when ended_at_ms is not null then ''
+    when state = 'stuck' then '/operator'
+    when held_epoch is not null then '/step'
+    when reason like '%retry of %' then '/retry'
+    when reason like '%the reply to "%' then '/reply'
+    when reason like '%signal "%' then '/signal'
+    when reason like '%saga "%' then '/child'
+    when reason like 'sleep "%' or (begun = 0 and due_at_ms > started_at_ms) then '/timer'
+    when flow_key is not null then '/queue'
+    else '/runner' end) stored
+) with (fillfactor = 50);
+create index "holdfast_saga_poll" on "holdfast_saga" (partition_name, poll_at_ms) where poll_at_ms is not null and urgency >= 0;
+create index "holdfast_saga_flow_key" on "holdfast_saga" (name, flow_key) where flow_key is not null and held_epoch is not null;
+create index "holdfast_saga_urgency" on "holdfast_saga" (partition_name, urgency, poll_at_ms) where poll_at_ms is not null;
+create index "holdfast_saga_limited" on "holdfast_saga" (name, urgency, flow_key, poll_at_ms) where poll_at_ms is not null and flow_key is not null;
+create unique index "holdfast_saga_debounce" on "holdfast_saga" (name, debounce_key, nullif(begun, 1)) where debounce_key is not null and ended_at_ms is null;
+create index "holdfast_saga_cause" on "holdfast_saga" (name, cause, started_at_ms, id) where cause is not null;
+create index "holdfast_saga_status" on "holdfast_saga" (status, name, started_at_ms, id) where status is not null;
+create index "holdfast_saga_ended" on "holdfast_saga" (ended_at_ms) where ended_at_ms is not null;
+create table "holdfast_saga_call" (
+  incarnation bigint not null,
+  began_at_ms bigint not null,
+  begin_order integer not null,
+  ids_drawn integer not null,
+  made_after integer not null default 0,
+  position text not null,
+  kind text not null,
+  step text not null,
+  caller text,
+  input_hash text,
+  attempts integer not null,
+  failures integer not null,
+  delivery_order integer not null default 0,
+  stage smallint not null,
+  outcome text,
+  result text,
+  error text,
+  due_at_ms bigint,
+  settled_at_ms bigint,
+  finished_at_ms bigint,
+  primary key (incarnation, position)
+) with (fillfactor = 50);
+create table "holdfast_saga_signal" (
+  number bigint generated always as identity primary key,
+  saga_id text not null,
+  incarnation bigint not null,
+  unread_in text,
+  name text not null,
+  id text not null,
+  payload text,
+  sent_at_ms bigint not null,
+  unique (incarnation, name, id)
+);
+create index "holdfast_saga_signal_unread" on "holdfast_saga_signal" (unread_in, number) where unread_in is not null;
+create table "holdfast_saga_schedule" (name text primary key, last_tick_ms bigint not null, cron text not null, timezone text not null);
+create table "holdfast_saga_flow" (flow_key text primary key, window_at_ms bigint not null, used integer not null);
+create table "holdfast_replica_record" (
+  collection text not null,
+  record_key text not null,
+  vector text not null,
+  siblings text not null,
+  dead integer not null,
+  bucket integer not null,
+  digest bigint not null,
+  changed_at_ms bigint not null,
+  primary key (collection, record_key)
+);
+create index "holdfast_replica_record_bucket" on "holdfast_replica_record" (bucket, collection, record_key, digest);
+create index "holdfast_replica_record_dead" on "holdfast_replica_record" (changed_at_ms) where dead = 1;
+create table "holdfast_replica_member" (
+  replica text primary key,
+  is_self integer not null default 0,
+  settings text,
+  uses_broker integer,
+  count_floor bigint not null default 0,
+  heard_at_ms bigint,
+  pulled_at_ms bigint,
+  has_ours_at_ms bigint
+);
+create unique index "holdfast_replica_member_self" on "holdfast_replica_member" (is_self) where is_self = 1;
+create table "holdfast_replica_conflict" (
+  id text primary key,
+  collection text not null,
+  record_key text not null,
+  policy text not null,
+  sides text not null,
+  decision text not null,
+  at_ms bigint not null
+);
+create index "holdfast_replica_conflict_at" on "holdfast_replica_conflict" (at_ms, id);
+create index "holdfast_replica_conflict_of" on "holdfast_replica_conflict" (collection, at_ms, id);
+create index "holdfast_replica_conflict_key" on "holdfast_replica_conflict" (record_key, at_ms, id);
+create table "holdfast_replica_ack" (change_id text not null, replica text not null, at_ms bigint not null, primary key (change_id, replica));
+create index "holdfast_replica_ack_at" on "holdfast_replica_ack" (at_ms);
+create table "holdfast_audit" (id text primary key, at_ms bigint not null, actor text not null, action_name text not null, target text not null, state text not null, totals text not null, results text not null, progress text, selection text, sent text);
+create index "holdfast_audit_state" on "holdfast_audit" (state, at_ms, id);
+create table "holdfast_history" (slot integer primary key, minute_no bigint not null, handled bigint not null, failed bigint not null, longest_wait bigint not null);
+insert into "holdfast_schema" as stored (id, version, readable_from) values (1, 1, 1)
+  on conflict (id) do update set version = excluded.version, readable_from = excluded.readable_from where stored.version < excluded.version;
+perform set_config('lock_timeout', former_timeout, true);
+end $holdfast_$;

@@ -1,0 +1,299 @@
+create table if not exists "holdfast_schema" (id integer primary key, version integer not null, readable_from integer not null);
+--> statement-breakpoint
+create table if not exists "holdfast_lease" (scope text not null, name text not null, owner text not null, epoch integer not null, until_ms integer not null, ttl_ms integer not null default 10000, primary key (scope, name)) without rowid;
+--> statement-breakpoint
+create table if not exists "holdfast_idempotency_record" (scope text not null, id text not null, phase text not null, epoch integer not null, result text, recorded_at_ms integer not null, primary key (scope, id, phase)) without rowid;
+--> statement-breakpoint
+create index if not exists "holdfast_idempotency_record_recorded" on "holdfast_idempotency_record" (scope, recorded_at_ms);
+--> statement-breakpoint
+create table if not exists "holdfast_fence" (resource text primary key, token integer not null, holder text not null) without rowid;
+--> statement-breakpoint
+create table if not exists "holdfast_outbox" (
+  sequence integer primary key autoincrement,
+  name text not null,
+  partition_no integer not null,
+  has_random_id integer not null default 0,
+  published_at_ms integer not null default (cast((julianday('now') - 2440587.5) * 86400000.0 as integer)),
+  message_id text not null,
+  topic text not null,
+  message_key text,
+  payload text not null,
+  headers text
+);
+--> statement-breakpoint
+create table if not exists "holdfast_outbox_later" (
+  id integer primary key autoincrement,
+  name text not null,
+  partition_no integer not null,
+  due_at_ms integer not null,
+  published_at_ms integer not null default (cast((julianday('now') - 2440587.5) * 86400000.0 as integer)),
+  message_id text not null,
+  topic text not null,
+  message_key text,
+  payload text not null,
+  headers text
+);
+--> statement-breakpoint
+create index if not exists "holdfast_outbox_later_due" on "holdfast_outbox_later" (partition_no, name, due_at_ms, id);
+--> statement-breakpoint
+create table if not exists "holdfast_outbox_parked" (
+  name text not null,
+  partition_no integer not null,
+  sequence integer not null,
+  key_queue text not null,
+  attempts integer not null,
+  published_at_ms integer not null,
+  message_id text not null,
+  topic text not null,
+  message_key text,
+  payload text not null,
+  headers text,
+  error text,
+  primary key (partition_no, sequence)
+);
+--> statement-breakpoint
+create index if not exists "holdfast_outbox_parked_key_queue" on "holdfast_outbox_parked" (key_queue, name, sequence);
+--> statement-breakpoint
+create table if not exists "holdfast_outbox_key_queue" (
+  key_queue text not null,
+  name text not null,
+  partition_no integer not null,
+  due_at_ms integer not null,
+  primary key (key_queue, name)
+);
+--> statement-breakpoint
+create index if not exists "holdfast_outbox_key_queue_due" on "holdfast_outbox_key_queue" (partition_no, name, due_at_ms);
+--> statement-breakpoint
+create table if not exists "holdfast_dead_letter" (
+  id text primary key,
+  source text not null,
+  partition_no integer,
+  attempts integer not null,
+  retry_requested integer not null default 0,
+  is_overtaken integer not null default 0,
+  failed_at_ms integer not null default (cast((julianday('now') - 2440587.5) * 86400000.0 as integer)),
+  published_at_ms integer,
+  message_id text not null,
+  topic text not null,
+  message_key text,
+  payload text not null,
+  headers text,
+  reason text not null,
+  cause text not null default '',
+  error text
+);
+--> statement-breakpoint
+create index if not exists "holdfast_dead_letter_source" on "holdfast_dead_letter" (source, failed_at_ms, id);
+--> statement-breakpoint
+create index if not exists "holdfast_dead_letter_topic" on "holdfast_dead_letter" (topic, failed_at_ms, id);
+--> statement-breakpoint
+create index if not exists "holdfast_dead_letter_cause" on "holdfast_dead_letter" (topic, cause, failed_at_ms, id);
+--> statement-breakpoint
+create index if not exists "holdfast_dead_letter_key" on "holdfast_dead_letter" (substr(message_key, 1, 200), failed_at_ms, id);
+--> statement-breakpoint
+create index if not exists "holdfast_dead_letter_retry" on "holdfast_dead_letter" (source, topic, failed_at_ms) where retry_requested = 1;
+--> statement-breakpoint
+create index if not exists "holdfast_dead_letter_in_order" on "holdfast_dead_letter" (source, topic, partition_no) where is_overtaken = 0;
+--> statement-breakpoint
+create table if not exists "holdfast_inbox_attempt" (scope text not null, id text not null, phase text not null, attempts integer not null, started_at_ms integer not null, primary key (scope, id, phase)) without rowid;
+--> statement-breakpoint
+create index if not exists "holdfast_inbox_attempt_started" on "holdfast_inbox_attempt" (started_at_ms);
+--> statement-breakpoint
+create table if not exists "holdfast_inbox_session" (scope text not null, partition_no integer not null, owner text not null, primary key (scope, partition_no));
+--> statement-breakpoint
+create table if not exists "holdfast_inbox_parked" (scope text not null, topic text not null, partition_no integer not null, key_queue text not null, sequence integer not null, attempt integer not null, parked_at_ms integer not null, due_at_ms integer not null, published_at_ms text not null, message_id text not null, message_key text, headers text not null, payload text not null, error text, request text, primary key (message_id, scope, topic));
+--> statement-breakpoint
+create index if not exists "holdfast_inbox_parked_key_queue" on "holdfast_inbox_parked" (partition_no, scope, topic, key_queue, sequence);
+--> statement-breakpoint
+create index if not exists "holdfast_inbox_parked_request" on "holdfast_inbox_parked" (scope) where request is not null;
+--> statement-breakpoint
+create table if not exists "holdfast_queue_head" (id integer primary key, next_offset integer not null default 0, broker text) without rowid;
+--> statement-breakpoint
+create table if not exists "holdfast_queue_topic" (topic text primary key, removed integer not null);
+--> statement-breakpoint
+create table if not exists "holdfast_queue_group" (id integer primary key, topic text not null, group_name text not null, partitions integer not null, unique (topic, group_name));
+--> statement-breakpoint
+create table if not exists "holdfast_queue_message" (log_offset integer not null, published_at_ms integer not null, appended_at_ms integer not null, partition_no smallint not null, has_random_id smallint not null default 0, topic text not null, message_id text not null, message_key text, payload text not null, headers text, primary key (topic, log_offset)) without rowid;
+--> statement-breakpoint
+create table if not exists "holdfast_queue_pending" (group_id integer not null, log_offset integer not null, appended_at_ms integer not null, partition_no integer not null, primary key (group_id, partition_no, log_offset)) without rowid;
+--> statement-breakpoint
+create table if not exists "holdfast_two_phase_log" (name text primary key, id text not null, verified text not null default '{}', pruned_before_ms integer not null default 0) without rowid;
+--> statement-breakpoint
+create table if not exists "holdfast_two_phase" (id text primary key, log text not null, decision text not null, participants text not null, decided_by text not null, begun_at_ms integer not null, decided_at_ms integer not null, finished_at_ms integer, lost_in text, xid integer) without rowid;
+--> statement-breakpoint
+create index if not exists "holdfast_two_phase_open" on "holdfast_two_phase" (log, begun_at_ms, id) where finished_at_ms is null;
+--> statement-breakpoint
+create index if not exists "holdfast_two_phase_finished" on "holdfast_two_phase" (log, decision, begun_at_ms, id) where finished_at_ms is not null;
+--> statement-breakpoint
+create table if not exists "holdfast_two_phase_receipt" (log text not null, participant text not null, begun_at_ms integer not null, id text not null, primary key (log, participant, begun_at_ms, id)) without rowid;
+--> statement-breakpoint
+create table if not exists "holdfast_two_phase_pruned" (log text not null, participant text not null, before_ms integer not null, primary key (log, participant)) without rowid;
+--> statement-breakpoint
+create table if not exists "holdfast_lock" (name text primary key, token integer not null, entries text not null, changed_ms integer not null) without rowid;
+--> statement-breakpoint
+create index if not exists "holdfast_lock_held" on "holdfast_lock" (name) where entries <> '[]';
+--> statement-breakpoint
+create table if not exists "holdfast_id_counter" (name text not null, instance integer not null, next_sequence integer not null, primary key (name, instance)) without rowid;
+--> statement-breakpoint
+create table if not exists "holdfast_saga" (
+  incarnation integer not null,
+  started_at_ms integer not null,
+  deadline_at_ms integer,
+  parent_incarnation integer,
+  priority integer not null default 0,
+  id text primary key,
+  name text not null,
+  partition_name text not null,
+  parent_id text,
+  flow_key text,
+  debounce_key text,
+  input_hash text,
+  input text,
+  continues text,
+  context text,
+  events smallint not null default 0,
+  begun smallint not null default 0,
+  crashes integer not null default 0,
+  cancel smallint not null default 0,
+  due_at_ms integer,
+  held_epoch integer,
+  ended_at_ms integer,
+  state text not null,
+  output text,
+  reason text,
+  poll_at_ms integer generated always as (case
+    when state not in ('running', 'compensating') or held_epoch is not null then null
+    when events > 0 then 0
+    else due_at_ms end) virtual,
+  urgency integer generated always as (cancel * 10000 + priority * 2 + begun) stored,
+  cause text generated always as (case
+    when (state = 'stuck' or (state = 'failed' and parent_id is null)) and reason like '{"group":"%'
+    then substr(reason, 11, 10) end) stored,
+  status text generated always as (state || case
+    when ended_at_ms is not null then ''
+    when state = 'stuck' then '/operator'
+    when held_epoch is not null then '/step'
+    when reason like '%retry of %' then '/retry'
+    when reason like '%the reply to "%' then '/reply'
+    when reason like '%signal "%' then '/signal'
+    when reason like '%saga "%' then '/child'
+    when reason like 'sleep "%' or (begun = 0 and due_at_ms > started_at_ms) then '/timer'
+    when flow_key is not null then '/queue'
+    else '/runner' end) stored
+);
+--> statement-breakpoint
+create index if not exists "holdfast_saga_poll" on "holdfast_saga" (partition_name, poll_at_ms) where poll_at_ms is not null and urgency >= 0;
+--> statement-breakpoint
+create index if not exists "holdfast_saga_flow_key" on "holdfast_saga" (name, flow_key) where flow_key is not null and held_epoch is not null;
+--> statement-breakpoint
+create index if not exists "holdfast_saga_urgency" on "holdfast_saga" (partition_name, urgency, poll_at_ms) where poll_at_ms is not null;
+--> statement-breakpoint
+create index if not exists "holdfast_saga_limited" on "holdfast_saga" (name, urgency, flow_key, poll_at_ms) where poll_at_ms is not null and flow_key is not null;
+--> statement-breakpoint
+create unique index if not exists "holdfast_saga_debounce" on "holdfast_saga" (name, debounce_key, nullif(begun, 1)) where debounce_key is not null and ended_at_ms is null;
+--> statement-breakpoint
+create index if not exists "holdfast_saga_cause" on "holdfast_saga" (name, cause, started_at_ms, id) where cause is not null;
+--> statement-breakpoint
+create index if not exists "holdfast_saga_status" on "holdfast_saga" (status, name, started_at_ms, id) where status is not null;
+--> statement-breakpoint
+create index if not exists "holdfast_saga_ended" on "holdfast_saga" (ended_at_ms) where ended_at_ms is not null;
+--> statement-breakpoint
+create table if not exists "holdfast_saga_call" (
+  incarnation integer not null,
+  began_at_ms integer not null,
+  begin_order integer not null,
+  ids_drawn integer not null,
+  made_after integer not null default 0,
+  position text not null,
+  kind text not null,
+  step text not null,
+  caller text,
+  input_hash text,
+  attempts integer not null,
+  failures integer not null,
+  delivery_order integer not null default 0,
+  stage smallint not null,
+  outcome text,
+  result text,
+  error text,
+  due_at_ms integer,
+  settled_at_ms integer,
+  finished_at_ms integer,
+  primary key (incarnation, position)
+) without rowid;
+--> statement-breakpoint
+create table if not exists "holdfast_saga_signal" (
+  number integer primary key autoincrement,
+  saga_id text not null,
+  incarnation integer not null,
+  unread_in text,
+  name text not null,
+  id text not null,
+  payload text,
+  sent_at_ms integer not null,
+  unique (incarnation, name, id)
+);
+--> statement-breakpoint
+create index if not exists "holdfast_saga_signal_unread" on "holdfast_saga_signal" (unread_in, number) where unread_in is not null;
+--> statement-breakpoint
+create table if not exists "holdfast_saga_schedule" (name text primary key, last_tick_ms integer not null, cron text not null, timezone text not null) without rowid;
+--> statement-breakpoint
+create table if not exists "holdfast_saga_flow" (flow_key text primary key, window_at_ms integer not null, used integer not null) without rowid;
+--> statement-breakpoint
+create table if not exists "holdfast_replica_record" (
+  collection text not null,
+  record_key text not null,
+  vector text not null,
+  siblings text not null,
+  dead integer not null,
+  bucket integer not null,
+  digest integer not null,
+  changed_at_ms integer not null,
+  primary key (collection, record_key)
+);
+--> statement-breakpoint
+create index if not exists "holdfast_replica_record_bucket" on "holdfast_replica_record" (bucket, collection, record_key, digest);
+--> statement-breakpoint
+create index if not exists "holdfast_replica_record_dead" on "holdfast_replica_record" (changed_at_ms) where dead = 1;
+--> statement-breakpoint
+create table if not exists "holdfast_replica_member" (
+  replica text primary key,
+  is_self integer not null default 0,
+  settings text,
+  uses_broker integer,
+  count_floor integer not null default 0,
+  heard_at_ms integer,
+  pulled_at_ms integer,
+  has_ours_at_ms integer
+) without rowid;
+--> statement-breakpoint
+create unique index if not exists "holdfast_replica_member_self" on "holdfast_replica_member" (is_self) where is_self = 1;
+--> statement-breakpoint
+create table if not exists "holdfast_replica_conflict" (
+  id text primary key,
+  collection text not null,
+  record_key text not null,
+  policy text not null,
+  sides text not null,
+  decision text not null,
+  at_ms integer not null
+) without rowid;
+--> statement-breakpoint
+create index if not exists "holdfast_replica_conflict_at" on "holdfast_replica_conflict" (at_ms, id);
+--> statement-breakpoint
+create index if not exists "holdfast_replica_conflict_of" on "holdfast_replica_conflict" (collection, at_ms, id);
+--> statement-breakpoint
+create index if not exists "holdfast_replica_conflict_key" on "holdfast_replica_conflict" (record_key, at_ms, id);
+--> statement-breakpoint
+create table if not exists "holdfast_replica_ack" (change_id text not null, replica text not null, at_ms integer not null, primary key (change_id, replica)) without rowid;
+--> statement-breakpoint
+create index if not exists "holdfast_replica_ack_at" on "holdfast_replica_ack" (at_ms);
+--> statement-breakpoint
+create table if not exists "holdfast_audit" (id text primary key, at_ms integer not null, actor text not null, action_name text not null, target text not null, state text not null, totals text not null, results text not null, progress text, selection text, sent text);
+--> statement-breakpoint
+create index if not exists "holdfast_audit_state" on "holdfast_audit" (state, at_ms, id);
+--> statement-breakpoint
+create table if not exists "holdfast_history" (slot integer primary key, minute_no integer not null, handled integer not null, failed integer not null, longest_wait integer not null);
+--> statement-breakpoint
+insert into "holdfast_schema" as stored (id, version, readable_from) values (1, 1, 1)
+  on conflict (id) do update set version = excluded.version, readable_from = excluded.readable_from where stored.version < excluded.version;
