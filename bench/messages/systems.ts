@@ -50,11 +50,11 @@ type Insert = (tx: Foreign, table: 'orders' | 'invoices', id: number) => unknown
 async function onHoldfast(
   hf: ReturnType<typeof holdfast>,
   insert: Insert,
-  { isBatch = false, queue = {} } = {},
+  { isBatch = false, queue = {}, retentionMs = 3_600_000 } = {},
 ): Promise<System> {
   await hf.migrate()
   const topicOf = (name: string) =>
-    hf.topic(name, { events: { placed: schema }, key: (order) => (order as Order).key })
+    hf.topic(name, { events: { placed: schema }, key: (order) => (order as Order).key, retentionMs })
   const orders = topicOf(TOPIC)
   return {
     publish: (order) =>
@@ -223,7 +223,7 @@ async function bareSql(url: string): Promise<System> {
 export const SYSTEMS = {
   holdfast: own(),
   'holdfast (batches)': own({ isBatch: true }),
-  'holdfast (retention running)': own({ queue: { retentionMs: 100, sweepIntervalMs: 200 } }),
+  'holdfast (retention running)': own({ retentionMs: 100, queue: { sweepIntervalMs: 200 } }),
   'holdfast (Drizzle)': through('drizzle'),
   'holdfast (Prisma)': through('prisma'),
   'graphile-worker': graphile,

@@ -20,7 +20,7 @@ export async function open(job: Job): Promise<SagaSystem> {
     }
     return steps
   })
-  const worker = hf.worker([work], { ttlMs: 2_000, sagas: { concurrency: 500, retentionMs: false } })
+  const worker = hf.worker([work], { ttlMs: 2_000, sagas: { concurrency: 500 } })
   await worker.start()
   return {
     run: (id) => work.run(job.steps, { id }),

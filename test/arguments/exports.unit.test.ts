@@ -55,7 +55,7 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     directBroker: [required({ handle: () => {} })],
     isHoldfastError: TYPE_GUARD,
     replyToSaga: [HF, TX, may('address'), anything()],
-    sagaHandler: [HF, fn],
+    sagaHandler: [HF, fn, options()],
     sql: [must(Object.assign(['select 1'], { raw: ['select 1'] }), 'an array'), anything()],
     'sql.ident': [text('t')],
     'sql.names': [must(['a'], 'an array')],

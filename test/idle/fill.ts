@@ -1,4 +1,6 @@
 /** Fills all of Holdfast's tables, whichever exist, with rows that are neither due nor old. */
+
+import { expect } from 'vitest'
 import type { FreshHoldfast } from '../support/fresh-holdfast.ts'
 
 export const ROWS = 100_000
@@ -15,6 +17,8 @@ const LOG_ID = '(select id from holdfast.holdfast_two_phase_log)'
 const VALUES: Readonly<Record<string, string>> = {
   due_at_ms: TOMORROW,
   until_ms: TOMORROW,
+  window_ms: '86400000',
+  'lease.owner': "'owner ' || i",
   partition_no: 'i % 8',
   retry_requested: '0',
   is_self: '0',
@@ -22,7 +26,12 @@ const VALUES: Readonly<Record<string, string>> = {
   entries: "'[]'",
   'dead_letter.source': "'inbox/billing'",
   'dead_letter.topic': "'orders'",
-  'idempotency_record.scope': oneOf("'inbox/billing'", "'once'", "'participant/default'"),
+  'idempotency_record.scope': oneOf(
+    "'inbox/billing'",
+    "'once'",
+    "'participant/default'",
+    "'participant/saga/barrier'",
+  ),
   'inbox_attempt.scope': "'inbox/billing'",
   'outbox_later.name': "'default'",
   'outbox_key_queue.name': "'default'",
@@ -47,14 +56,39 @@ const VALUES: Readonly<Record<string, string>> = {
   'saga_flow.flow_key': "case when i = 1 then e'mail\\n' else 'other ' || i end",
 }
 
-export async function fillAllTables({ hf, query }: FreshHoldfast): Promise<void> {
+/** Changes `VALUES`, so that the first filling has expired. */
+const EXPIRED: Readonly<Record<string, string>> = {
+  'audit.state': "'done'",
+  'idempotency_record.scope': "'once'",
+  'lease.scope': "'former/members'",
+  'lease.owner': "'other ' || i",
+  'queue_message.headers': `'{"holdfast-retention":"0,0"}'`,
+  'saga.state': "'completed'",
+  'saga.ended_at_ms': NOW,
+}
+const EXPIRING =
+  'audit idempotency_record inbox_attempt lease queue_message replica_ack replica_conflict saga saga_call saga_flow saga_signal'.split(
+    ' ',
+  )
+
+/** Fills the tables with expired rows, and lets a worker delete them. After a vacuum, new rows reuse their pages. */
+export async function turnOver(db: FreshHoldfast): Promise<void> {
+  await fillAllTables(db, true)
+  await db.hf.worker([]).drain({ timeoutMs: 200_000 })
+  for (const table of EXPIRING)
+    expect(await db.query(`select from holdfast.holdfast_${table} offset 500 limit 1`), table).toEqual([])
+  await db.query("delete from holdfast.holdfast_queue_topic where topic like 'other %'")
+}
+
+export async function fillAllTables({ hf, query }: FreshHoldfast, isExpired = false): Promise<void> {
+  const given = { ...VALUES, ...(isExpired && EXPIRED) }
   const columns = await query<{ table: string; name: string; type: string; is_required: boolean }>(
     `select substr(table_name, length('holdfast_') + 1) as table, column_name as name, data_type as type,
         is_nullable = 'NO' and column_default is null as is_required
       from information_schema.columns where table_schema = 'holdfast' and is_generated = 'NEVER' and is_identity = 'NO'`,
   )
   for (const table of new Set(columns.map((column) => column.table))) {
-    if (FIXED.includes(table)) continue
+    if (isExpired ? !EXPIRING.includes(table) : FIXED.includes(table)) continue
     const values = columns
       .filter((column) => column.table === table)
       .flatMap(({ name, type, is_required }) => {
@@ -66,11 +100,14 @@ export async function fillAllTables({ hf, query }: FreshHoldfast): Promise<void>
               : type === 'smallint'
                 ? '0'
                 : '1000 + i'
-        const value = VALUES[`${table}.${name}`] ?? (is_required ? (VALUES[name] ?? other) : undefined)
+        const value = given[`${table}.${name}`] ?? (is_required ? (VALUES[name] ?? other) : undefined)
         return value === undefined ? [] : [[`"${name}"`, `(${value})::${type}`]]
       })
     const insert = `insert into holdfast.holdfast_${table} (${values.map(([name]) => name)})
-      select ${values.map(([, value]) => value)} from generate_series(1, ${ROWS}) as i`
+      select ${values.map(([, value]) => value)} from generate_series(1, ${isExpired ? ROWS / 4 : ROWS}) as i`.replaceAll(
+      NOW,
+      isExpired ? '1' : NOW,
+    )
     await hf.transaction((tx) => tx.execute(insert), { timeoutMs: 200_000 })
   }
 }

@@ -16,7 +16,7 @@ import { systemClock } from '../../packages/holdfast/src/core/time/clock.ts'
 import { createMetrics } from '../../packages/holdfast/src/integrations/prometheus/index.ts'
 import { freshHoldfast } from '../support/fresh-holdfast.ts'
 import { until } from '../support/wait.ts'
-import { fillAllTables, ROWS } from './fill.ts'
+import { fillAllTables, ROWS, turnOver } from './fill.ts'
 
 /** A gauge counts up to 10,000 rows. */
 const READ_MAX = ROWS / 5
@@ -91,11 +91,13 @@ it('no periodic statement reads rows in proportion to its table', async () => {
       replica.replication({ broker: () => memoryBroker() }),
       defineLeader(hf, 'importer', ({ signal }) => aborted(signal)),
     ],
-    { ttlMs: 6_000 },
+    { ttlMs: 6_000, queue: { sweepIntervalMs: 500 } },
   )
   try {
     await worker.drain() // creates the rows of the topic and its group
     await both.recover() // the first pass on a server compares all transactions
+    await turnOver(db)
+    await pool.query('vacuum analyze')
     await fillAllTables(db)
     await pool.query('vacuum analyze')
     // Shorten all pauses, so that even the rarest work runs several times.
@@ -113,13 +115,13 @@ it('no periodic statement reads rows in proportion to its table', async () => {
     for (let run = 0; run < 7; run++) await coordinator().recover()
     const EXPECTED = [
       /update .*holdfast_lease/s,
-      /holdfast_saga" as ended/,
-      /holdfast_idempotency_record.*recorded_at_ms </s,
+      /holdfast_saga" as expired/,
+      /holdfast_idempotency_record.*retention_ms </s,
       /poll_at_ms/,
       /holdfast_queue_step/,
       /with recursive statuses/,
       /delete from .*holdfast_two_phase"/,
-      /delete from .*holdfast_replica_conflict/,
+      /holdfast_replica_conflict" as expired/,
     ]
     for (const pattern of EXPECTED)
       await until(() => [...statements].some(([text, { runs }]) => pattern.test(text) && runs > 6), {

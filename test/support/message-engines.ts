@@ -76,7 +76,6 @@ export interface TestConsumerOptions
     Pick<ConsumerDefinition, 'topic' | 'group' | 'handler' | 'batchHandler' | 'isRaw'> {
   readonly maxBatchSize?: number | undefined
   readonly maxPayloadBytes?: number | undefined
-  readonly retentionMs?: number | undefined
 }
 
 export function startConsumer(store: Store, given: TestConsumerOptions): Consumer {
@@ -85,7 +84,6 @@ export function startConsumer(store: Store, given: TestConsumerOptions): Consume
     ...v.parse(ConsumerOptions, given),
     maxBatchSize: given.batchHandler === undefined ? 1 : (given.maxBatchSize ?? 100),
     maxPayloadBytes: given.maxPayloadBytes ?? 1_048_576,
-    retentionMs: given.retentionMs ?? 604_800_000,
     ttlMs: given.ttlMs ?? CONSUMER_TTL_MS,
     log: toLog(given.log),
   })

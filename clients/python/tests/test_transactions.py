@@ -209,17 +209,18 @@ def test_refuses_pipelines(places):
 
 
 @on("plain")
-def test_prunes_only_old_rows_of_its_own_scope(stack):
+def test_prunes_only_rows_whose_stored_lifetime_has_ended(stack):
     with stack.transaction() as cursor:
         once(cursor, lambda _: None)
     stack.service(do=lambda *_: None).run_step("a", DO)
     with stack.transaction() as cursor:
-        assert prune_handled(cursor, consumer="c") == 0
+        assert prune_handled(cursor) == 0
+    stack.sql("update holdfast_idempotency_record set recorded_at_ms = recorded_at_ms - 700000000")
+    with stack.transaction() as cursor:
+        assert prune_handled(cursor) == 1  # a step is kept for longer
     stack.sql("update holdfast_idempotency_record set recorded_at_ms = 0")
     stack.service(do=lambda *_: None).run_step("a", StepCall("new", "step", "do", 1))
-    assert stack.sql("select distinct id from holdfast_idempotency_record order by 1") == [("m",), ("new",)]
-    with stack.transaction() as cursor:
-        assert prune_handled(cursor, consumer="c") == 1
+    assert stack.sql("select distinct id from holdfast_idempotency_record order by 1") == [("new",)]
 
 
 @on("plain")

@@ -1,10 +1,11 @@
-import { pruneIdempotencyRecords } from '../../../packages/holdfast/src/primitives/idempotency/prune.ts'
 import {
   storeRecordResult,
   writeIdempotencyRecord,
   writeIdempotencyRecords,
 } from '../../../packages/holdfast/src/primitives/idempotency/record.ts'
+import { recordExpiry } from '../../../packages/holdfast/src/primitives/idempotency/tables.ts'
 import type { Lease } from '../../../packages/holdfast/src/primitives/lease/lease.ts'
+import { deleteExpired } from '../../../packages/holdfast/src/primitives/worker/expiry.ts'
 import { sql } from '../../../packages/holdfast/src/store/sql/sql.ts'
 import type { Store } from '../../../packages/holdfast/src/store/store.ts'
 import { codeOf } from '../code-of.ts'
@@ -167,23 +168,18 @@ export function describeIdempotencyRecords({ describe, it, expect }: TestKit, fi
       expect(await record(fixture.other, { ...key, epoch: 2n ** 62n })).toMatchObject({ kind: 'repeated' })
     })
 
-    it('prunes only idempotency records older than `olderThanMs`, in batches', async () => {
-      const ids = Array.from({ length: 25 }, (_, i) => `old${i}`)
-      await fixture.store.transaction((tx) => writeIdempotencyRecords(tx, { scope: key.scope, ids }))
+    it('prunes only idempotency records that have expired, in batches', async () => {
+      const ids = Array.from({ length: 1_025 }, (_, i) => `old${i}`)
+      await fixture.store.transaction((tx) =>
+        writeIdempotencyRecords(tx, { scope: key.scope, ids, retentionMs: 4_000 }),
+      )
       await fixture.store.execute(
         sql`update ${fixture.store.table('idempotency_record')} set recorded_at_ms = recorded_at_ms - 5000`,
       )
       await record(fixture.store, { ...key, id: 'young' })
       await record(fixture.store, { scope: 'else', id: 'old' })
-      const prune = (maxBatches: number) =>
-        pruneIdempotencyRecords(fixture.other, {
-          scope: key.scope,
-          olderThanMs: 4_000,
-          limit: 10,
-          maxBatches,
-        })
-      expect(await prune(1)).toBe(10)
-      expect(await prune(10)).toBe(15)
+      for (const hasMore of [true, false])
+        expect(await deleteExpired(fixture.other, [recordExpiry])).toBe(hasMore)
       expect(await stored()).toEqual(['old', 'young'])
     })
   })

@@ -78,7 +78,8 @@ class StepOutcome:
 class Barrier:
     """Runs each call of a step at most once, in order, and never for a stale attempt."""
 
-    def __init__(self, db: Database, schema: str, name: str) -> None:
+    def __init__(self, db: Database, schema: str, name: str, retention_ms: int = 30 * 86_400_000) -> None:
+        self._retention_ms = retention_ms
         self._db = db
         self._table = db.table(schema, "idempotency_record")
         self._scope = participant_scope(name)
@@ -125,10 +126,13 @@ class Barrier:
         values = [
             v for key, result in rows.items() for v in (self._scope, call.saga, key, call.epoch, result)
         ]
-        marks = ", ".join([f"(?, ?, ?, ?, ?, {self._db.now_ms})"] * len(rows))
+        marks = ", ".join([f"(?, ?, ?, ?, ?, {self._db.now_ms}, {self._retention_ms:d})"] * len(rows))
         written = await self._db.run(
-            f"insert into {self._table} as present (scope, id, phase, epoch, result, recorded_at_ms)"
+            f"insert into {self._table} as present"
+            " (scope, id, phase, epoch, result, recorded_at_ms, retention_ms)"
             f" values {marks} on conflict (scope, id, phase) do update set epoch = excluded.epoch,"
+            " retention_ms = case when present.retention_ms < excluded.retention_ms"
+            " then excluded.retention_ms else present.retention_ms end,"
             " recorded_at_ms = case"
             f" when present.recorded_at_ms < excluded.recorded_at_ms - {_GATE_REFRESH_MS}"
             " then excluded.recorded_at_ms else present.recorded_at_ms end"

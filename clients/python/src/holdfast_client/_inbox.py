@@ -10,7 +10,7 @@ from typing import Any
 from ._checks import TEN_YEARS_MS, check, is_count, is_name
 from ._coroutines import finish
 from ._database import DEFAULT_SCHEMA, Database
-from ._migrate import begin_write
+from ._migrate import begin_write, check_version
 from .errors import InvalidEventError
 
 EVENT_RETENTION_MS = 7 * 86_400_000
@@ -54,45 +54,51 @@ async def handle(
     work: Callable[[Event], object],
     *,
     consumer: str,
+    retention_ms: int = EVENT_RETENTION_MS,
     schema: str = DEFAULT_SCHEMA,
 ) -> bool:
     """Runs `work(event)` in your open transaction. Returns False if `consumer` has already handled the event.
 
     If `work` raises, its writes and the idempotency record are rolled back, even if you catch the error.
-    Acknowledge the message after you have committed.
+    Acknowledge the message after you have committed. The event is remembered for `retention_ms`.
     """
     check("handle", isinstance(event, Event) or "event must be an Event")
     check("handle", is_name("id", event.id, 400), is_name("topic", event.topic, 160))
+    check("handle", is_count("retention_ms", retention_ms, 1_000, TEN_YEARS_MS))
     scope = consumer_scope(consumer)
     await begin_write(db, "handle", schema)
     async with db.savepoint():
         # A concurrent duplicate blocks on the primary key until this transaction ends.
         is_new = await db.run(
-            f"insert into {db.table(schema, 'idempotency_record')} (scope, id, phase, epoch, recorded_at_ms)"
-            f" values (?, ?, ?, 0, {db.now_ms}) on conflict do nothing returning id",
+            f"insert into {db.table(schema, 'idempotency_record')}"
+            " (scope, id, phase, epoch, recorded_at_ms, retention_ms)"
+            f" values (?, ?, ?, 0, {db.now_ms}, ?) on conflict (scope, id, phase) do nothing returning id",
             scope,
             event.id,
             event.topic,
+            retention_ms,
         )
         if is_new:
             await finish(work(event), db.is_async)
     return bool(is_new)
 
 
-async def prune_handled(
-    db: Database, /, *, consumer: str, retention_ms: int = EVENT_RETENTION_MS, schema: str = DEFAULT_SCHEMA
-) -> int:
-    """Deletes up to 1,000 old records of `handle`. Commit and repeat the call until it returns 0."""
-    return await prune(db, schema, consumer_scope(consumer), retention_ms)
-
-
-async def prune(db: Database, schema: str, scope: str, retention_ms: int) -> int:
-    check("prune", is_count("retention_ms", retention_ms, 1_000, TEN_YEARS_MS))
+async def prune_handled(db: Database, /, *, schema: str = DEFAULT_SCHEMA) -> int:
+    """Deletes up to 1,000 expired records, as a worker does. Commit and repeat until it returns 0."""
+    await check_version(db, schema)
     table = db.table(schema, "idempotency_record")
-    old = f"scope = ? and recorded_at_ms < (select {db.now_ms} - {retention_ms})"
-    # The outer condition skips a row whose timestamp a concurrent call has just refreshed.
-    text = f"delete from {table} where {old} and id in (select id from {table} where {old} limit 1000)"
-    return len(await db.run(f"{text} returning id", scope, scope))
+    expires = "recorded_at_ms + retention_ms"
+    # Only the runner of a saga knows whether the rows of its own barrier are still needed.
+    rows = (
+        f"{table} where scope not like 'participant/saga/%' and {expires} < (select {db.now_ms})"
+        f" order by {expires} limit 1000"
+    )
+    is_selected = (
+        f"ctid = any(array(select ctid from {rows} for update skip locked))"
+        if db.is_postgres
+        else f"(scope, id, phase) in (select scope, id, phase from {rows})"
+    )
+    return len(await db.run(f"delete from {table} where {is_selected} returning id"))
 
 
 def consumer_scope(consumer: str) -> str:

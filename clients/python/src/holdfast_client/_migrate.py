@@ -32,8 +32,12 @@ async def migrate(db: Database, /, *, schema: str = DEFAULT_SCHEMA) -> None:
 
 
 async def begin_write(db: Database, subject: str, schema: str) -> None:
-    """Joins the open transaction, and checks the schema version before the first write to this database."""
     await db.join(subject)
+    await check_version(db, schema)
+
+
+async def check_version(db: Database, schema: str) -> None:
+    """Checks the schema version before the first write to this database."""
     key = (await db.address(), schema) if db.is_postgres else None
     if key in _checked:
         return

@@ -17,7 +17,8 @@ from ._types import Json
 _OUTBOX = "default"
 _PARTITIONS = 16
 _HEADERS_LIMIT_BYTES = 16_384
-_RESERVED_HEADERS = ("holdfast-record", "holdfast-routing-key")
+_RETENTION_HEADER = "holdfast-retention"
+_RESERVED_HEADERS = ("holdfast-record", "holdfast-routing-key", _RETENTION_HEADER)
 _COLUMNS = "name, partition_no, message_id, topic, message_key, payload, headers"
 _MARKS = "?, ?, ?, ?, ?, ?, ?"
 
@@ -35,13 +36,15 @@ async def publish(
     delay_ms: int = 0,
     order: Literal["publish", "commit"] = "publish",
     max_payload_bytes: int = 1_048_576,
+    retention_ms: int | None = None,
     schema: str = DEFAULT_SCHEMA,
 ) -> str:
     """Saves an event in your open transaction and returns its id.
 
     If the transaction commits, the consumers of `topic` receive the event. Otherwise they never do.
     Events with the same `key` keep their order, except delayed ones. `order="commit"` locks the key until
-    COMMIT. Raises InvalidArgumentError before it writes.
+    COMMIT. The queue keeps a finished event for `retention_ms`, by default an hour.
+    Raises InvalidArgumentError before it writes.
     """
     message_id = str(uuid.uuid4()) if id is None else id
     check(
@@ -51,11 +54,12 @@ async def publish(
         is_name("key", key),
         is_name("id", message_id),
         is_count("delay_ms", delay_ms, 0, TEN_YEARS_MS),
+        retention_ms is None or is_count("retention_ms", retention_ms, 0, TEN_YEARS_MS),
         is_one_of("order", order, ("publish", "commit")),
         is_count("max_payload_bytes", max_payload_bytes, 1, 268_435_456),
     )
     text = encode_json(f'event "{type}" of "{topic}"', {"type": type, "data": data}, max_payload_bytes)
-    row = (_OUTBOX, _partition_of(key), message_id, topic, key, text, _headers(topic, headers))
+    row = (_OUTBOX, _partition_of(key), message_id, topic, key, text, _headers(topic, headers, retention_ms))
     await begin_write(db, "publish", schema)
     # A Session's pending changes must lock their rows before the event gets its sequence number.
     await db.flush()
@@ -71,14 +75,16 @@ async def publish(
     return message_id
 
 
-def _headers(topic: str, headers: Mapping[str, str] | None) -> str | None:
+def _headers(topic: str, headers: Mapping[str, str] | None, retention_ms: int | None) -> str | None:
     if headers is None:
-        return None
+        headers = {}
     subject = f'headers of "{topic}"'
     if not isinstance(headers, Mapping) or not all(isinstance(value, str) for value in headers.values()):
         raise payload_invalid(subject, "$", "must be a mapping of strings")
     if any(name in headers for name in _RESERVED_HEADERS):
         raise payload_invalid(subject, "$", f"{' and '.join(_RESERVED_HEADERS)} are reserved")
+    if retention_ms is not None:
+        headers = {**headers, _RETENTION_HEADER: f"{retention_ms},"}
     return encode_json(subject, dict(headers), _HEADERS_LIMIT_BYTES) if headers else None
 
 

@@ -13,13 +13,13 @@ from collections.abc import Callable, Coroutine
 from contextlib import AsyncExitStack
 from typing import Any, Generic, TypeVar
 
-from ._barrier import Barrier, StepCall, StepContext, StepOutcome, participant_scope
+from ._barrier import Barrier, StepCall, StepContext, StepOutcome
 from ._checks import TEN_YEARS_MS, check, is_count, is_name
 from ._connect import database_of
 from ._coroutines import enter, settle, sleep
 from ._database import Database
 from ._driver_errors import code_of, is_retriable, store_error
-from ._inbox import Event, consumer_scope, handle, prune
+from ._inbox import Event, handle, prune_handled
 from ._migrate import begin_write
 from .errors import (
     HoldfastError,
@@ -160,7 +160,7 @@ class BaseService(Generic[Db, R]):
         work = phases.get(call.phase, _without_compensation)
 
         async def run(db: Database, given: Any) -> StepOutcome | StepRefusedError:
-            barrier = Barrier(db, self._schema, self.name)
+            barrier = Barrier(db, self._schema, self.name, self._retention_ms)
             return await barrier.run(call, lambda context: work(given(), input, context))
 
         answer = await self._transaction(run)
@@ -177,7 +177,12 @@ class BaseService(Generic[Db, R]):
             return False
         is_new = await self._transaction(
             lambda db, given: handle(
-                db, event, lambda _: work(given(), event), consumer=self.name, schema=self._schema
+                db,
+                event,
+                lambda _: work(given(), event),
+                consumer=self.name,
+                retention_ms=self._retention_ms,
+                schema=self._schema,
             )
         )
         await self._prune_if_due()
@@ -208,13 +213,8 @@ class BaseService(Generic[Db, R]):
         if time.monotonic() < self._prune_at:
             return
         self._prune_at = time.monotonic() + _PRUNE_SECONDS
-
-        async def run(db: Database, _: object) -> int:
-            scopes = (consumer_scope(self.name), participant_scope(self.name))
-            return max([await prune(db, self._schema, scope, self._retention_ms) for scope in scopes])
-
         try:
-            if await self._transaction(run) >= 1_000:
+            if await self._transaction(lambda db, _: prune_handled(db, schema=self._schema)) >= 1_000:
                 self._prune_at = 0.0
         except Exception:
             _log.warning("could not delete old records", exc_info=True)

@@ -135,7 +135,11 @@ const guarantees: Record<string, Guarantee> = {
       const pay = sql`insert into payment (message) values (${'m1'})`
       const handle = async () => {
         await store.transaction((tx) =>
-          handleMessage(tx, message, () => tx.execute(pay), { group: 'ledger', maxPayloadBytes: 100 }),
+          handleMessage(tx, message, () => tx.execute(pay), {
+            group: 'ledger',
+            maxPayloadBytes: 100,
+            retentionMs: 60_000,
+          }),
         )
       }
       return { first: handle, second: handle }

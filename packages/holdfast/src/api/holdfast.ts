@@ -43,7 +43,7 @@ import type { WorkerOptions } from './worker-options.ts'
 export interface HoldfastOptions {
   /** PostgreSQL only. The schema of Holdfast's tables, whatever the `search_path`. Default `holdfast`. */
   readonly schema?: string | undefined
-  /** How long `once` and `idempotent` remember a key. Default: 7 days. */
+  /** How long `once` and `idempotent` remember the keys that this object stores. Default: 7 days. */
   readonly once?: { readonly retentionMs?: number | undefined } | undefined
   /**
    * Returns the broker that carries events. The first worker calls it, and `close` closes the broker.

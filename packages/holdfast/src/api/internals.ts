@@ -50,7 +50,7 @@ export interface DefinedConsumer extends ConsumerDefinition {
 export interface DefinedWork {
   readonly owner: Internals
   readonly consumer?: DefinedConsumer
-  /** A consumer that only `handle` feeds. The worker deletes its old records. */
+  /** A consumer that only `handle` feeds. */
   readonly unsubscribed?: DefinedConsumer
   readonly saga?: AnySaga
   readonly recurring?: Recurring

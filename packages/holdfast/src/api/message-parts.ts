@@ -41,7 +41,6 @@ interface MessagePartsOptions {
   readonly shared: {
     readonly owner: string | undefined
     readonly ttlMs: number
-    readonly retentionMs: number
     readonly deadLetterPollIntervalMs?: number
   }
   /** Starts a part, and adds it to the worker under this name. Without a part, removes the name. */

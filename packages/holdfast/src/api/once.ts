@@ -5,10 +5,10 @@ import { HoldfastError } from '../core/errors/errors.ts'
 import { type Check, checkArguments, isFunction, isName } from '../core/validation/arguments.ts'
 import { decodeResult, encodeCompared, encodeResult } from '../core/validation/codec.ts'
 import { canonicalJson } from '../core/validation/json.ts'
-import { ageMs, type EntriesOf, resolveOptions, storedName } from '../core/validation/option-schemas.ts'
-import { pruneIdempotencyRecords } from '../primitives/idempotency/prune.ts'
+import { type EntriesOf, lifetimeMs, resolveOptions, storedName } from '../core/validation/option-schemas.ts'
 import { storeRecordResult, writeIdempotencyRecord } from '../primitives/idempotency/record.ts'
 import { IDEMPOTENCY_RECORD_KEY_MAX } from '../primitives/idempotency/record-key.ts'
+import { RECORD_RETENTION_MS } from '../primitives/idempotency/tables.ts'
 import { applicationTx, refuseNesting } from '../store/orm/application-tx.ts'
 import { sql } from '../store/sql/sql.ts'
 import type { BegunTransaction, TransactionOptions } from '../store/store.ts'
@@ -36,7 +36,7 @@ export interface OnceRequest {
 const RECORD_SCOPE = 'once'
 const MAX_RESULT_BYTES = 2_000_000
 
-export const OnceOptions = v.object({ retentionMs: v.optional(ageMs, 7 * 86_400_000) })
+export const OnceOptions = v.object({ retentionMs: v.optional(lifetimeMs, RECORD_RETENTION_MS) })
 
 const RequestSchema = v.object({
   key: storedName(IDEMPOTENCY_RECORD_KEY_MAX.id),
@@ -86,14 +86,14 @@ const HASH_LENGTH = 43
  * @throws IDEMPOTENCY_KEY_REUSED, IDEMPOTENCY_KEY_IN_USE
  */
 export async function runOnce<Tx, T>(
-  { store }: Internals,
+  { store, onceRetentionMs: retentionMs }: Internals,
   request: OnceRequest,
   work: (tx: Tx) => T | PromiseLike<T>,
   { ifRunning, ...settings }: OnceSettings & { readonly ifRunning: 'wait' | 'refuse' },
 ): Promise<{ readonly result: T; readonly isReplay: boolean }> {
   const { key, scope = '', input } = request
   const hash = hashOf(input)
-  const record = { scope: RECORD_SCOPE, id: key, phase: scope }
+  const record = { scope: RECORD_SCOPE, id: key, phase: scope, retentionMs }
   const { stored, isReplay } = await store.transaction(
     async (tx) => {
       if (ifRunning === 'refuse' && (await isRunning(tx, key, scope)))
@@ -109,15 +109,6 @@ export async function runOnce<Tx, T>(
   )
   if (!stored.startsWith(hash)) throw new HoldfastError('IDEMPOTENCY_KEY_REUSED', undefined)
   return { result: decodeResult(stored.slice(HASH_LENGTH + 1) || null) as T, isReplay }
-}
-
-/** Deletes the keys that are older than the retention time. Workers call this function. */
-export async function pruneOnce({ store, onceRetentionMs }: Internals, signal?: AbortSignal): Promise<void> {
-  await pruneIdempotencyRecords(store, {
-    scope: RECORD_SCOPE,
-    olderThanMs: onceRetentionMs,
-    ...(signal && { signal }),
-  })
 }
 
 function hashOf(input: unknown): string {

@@ -1,8 +1,9 @@
 /** The other side of `s.message`: the handler of a saga's command, its reply, and the delivery of replies. */
 
+import * as v from 'valibot'
 import { isHoldfastError } from '../core/errors/errors.ts'
 import { checkArguments, isFunction, isName } from '../core/validation/arguments.ts'
-import { defaultsOf } from '../core/validation/option-schemas.ts'
+import { defaultsOf, resolveOptions } from '../core/validation/option-schemas.ts'
 import { ConsumerOptions } from '../messaging/inbox/consumer-options.ts'
 import { IDEMPOTENCY_RECORD_KEY_MAX } from '../primitives/idempotency/record-key.ts'
 import { callIn } from '../store/orm/call-in.ts'
@@ -17,7 +18,7 @@ import {
   replyAddressOf,
   replyMessage,
 } from '../workflows/saga/message-step.ts'
-import { barrierOf } from './barriers.ts'
+import { barrierOf, stepRetentionMs } from './barriers.ts'
 import type { Holdfast } from './holdfast.ts'
 import { inTransactionOf } from './in-transaction.ts'
 import type { DefinedConsumer } from './internals.ts'
@@ -36,6 +37,7 @@ export interface SagaCommandContext extends EventContext {
  * compensation. Each takes effect at most once. If the compensation arrives first, for example because the
  * command is a dead letter, neither runs.
  *
+ * A command is remembered for `retentionMs` (default: 30 days), which must outlast the saga that sent it.
  * An event that no saga sent fails with CONFIG_INVALID and becomes a dead letter.
  *
  * @see Garcia-Molina and Salem, "Sagas" (1987)
@@ -50,8 +52,10 @@ export interface SagaCommandContext extends EventContext {
 export function sagaHandler<Tx, Data>(
   hf: Holdfast<Tx>,
   handler: (tx: Tx, data: Data, context: SagaCommandContext) => unknown,
+  given?: { readonly retentionMs?: number | undefined },
 ): (tx: Tx, data: Data, context: EventContext) => Promise<void> {
-  const barrier = barrierOf(internalsOf('sagaHandler', hf), 'messages')
+  const { retentionMs } = resolveOptions('sagaHandler', v.object({ retentionMs: stepRetentionMs }), given)
+  const barrier = barrierOf(internalsOf('sagaHandler', hf), 'messages', retentionMs)
   checkArguments('sagaHandler', isFunction('the handler', handler))
   return async (tx, data, context) => {
     const { headers } = context

@@ -6,7 +6,9 @@ import {
   count,
   durationMs,
   type EntriesOf,
+  FOREVER_MS,
   functionOf,
+  lifetimeMs,
   resolveOptions,
   storedName,
   TEN_YEARS_MS,
@@ -29,6 +31,11 @@ import { INTERNALS, WORK } from './internals.ts'
 export interface SagaOptions<Input> {
   /** Cancels a saga that has neither ended nor reached its pivot within this time. Default: no limit. */
   readonly timeoutMs?: number
+  /**
+   * An ended saga is deleted after this time, and its id is free again. Each start stores the value. Pass `false`
+   * to keep the sagas forever. Default: 30 days.
+   */
+  readonly retentionMs?: number | false
   /** Validates the input when the saga is started. Default: no validation. */
   readonly schema?: StandardSchemaV1<unknown, Input>
   /**
@@ -36,7 +43,7 @@ export interface SagaOptions<Input> {
    * limit.
    */
   readonly concurrency?: number
-  /** Groups sagas for `concurrencyPerKey` and `rate`, for example by customer. Default: a single group. */
+  /** Groups sagas for `concurrencyPerKey`, `rate` and erasure, for example by customer. Default: a single group. */
   readonly key?: (input: Input) => string
   /** The maximum number of sagas with the same `key` that run concurrently. Default: no limit. */
   readonly concurrencyPerKey?: number
@@ -64,7 +71,19 @@ const perMs = valueThat<number>(
   (ms) => Number.isFinite(ms) && (ms as number) >= 1,
 )
 
+const sagaRetentionMs = v.optional(
+  v.pipe(
+    valueThat<number | false>(
+      'false, or a number of milliseconds above 0',
+      (ms) => ms === false || (Number.isFinite(ms) && Number(ms) > 0),
+    ),
+    v.transform((ms) => ms || FOREVER_MS),
+    lifetimeMs,
+  ),
+)
+
 const SagaSchema = v.object({
+  retentionMs: sagaRetentionMs,
   timeoutMs: v.optional(ageMs),
   schema: v.optional(standardSchema),
   concurrency: v.optional(limitSize),
@@ -167,12 +186,15 @@ export function defineSaga<Tx, Input, Output>(
   }
 }
 
-export interface CronOptions extends Pick<StepOptions<undefined, void>, 'retry' | 'timeoutMs'> {
+export interface CronOptions
+  extends Pick<StepOptions<undefined, void>, 'retry' | 'timeoutMs'>,
+    Pick<SagaOptions<Date>, 'retentionMs'> {
   /** An IANA time zone, such as `Europe/Berlin`. Default: UTC. */
   readonly timezone?: string
 }
 
 const CronSchema = v.object({
+  retentionMs: sagaRetentionMs,
   timezone: v.optional(storedName(100)),
   retry: v.optional(retryPolicy),
   timeoutMs: v.optional(durationMs()),
@@ -197,20 +219,21 @@ export function defineCron<Tx>(
       (given?.owner === owner && given.saga !== undefined) ||
       'the work must be a function or a saga of the same hf',
   )
-  resolveOptions(subject, CronSchema, options)
-  const { timezone, ...step } = options
+  const { retentionMs } = resolveOptions(subject, CronSchema, options)
+  const { timezone, retentionMs: _, ...step } = options
   checkArguments(
     subject,
     given === undefined ||
       (step.retry ?? step.timeoutMs) === undefined ||
       'set retry and timeoutMs on the steps of the saga',
+    given === undefined || retentionMs === undefined || 'set retentionMs on the saga',
     given?.saga?.options.debounce === undefined || 'a schedule cannot start a saga that has debounce',
     canParse(cron, timezone) || `cannot read the cron expression ${show(cron)} or the timezone`,
   )
   const run = work as (tx: unknown, tick: Date) => unknown
   const saga: AnySaga = given?.saga ?? {
     name,
-    options: {},
+    options: { retentionMs },
     isLimited: false,
     code: (s, tick: Date) => s.transaction('run', async (tx) => void (await run(tx, tick)), step),
   }

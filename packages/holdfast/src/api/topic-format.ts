@@ -17,6 +17,7 @@ import {
 import { withExponents } from '../messaging/exact-json.ts'
 import type { ReceivedMessage } from '../messaging/inbox/received-message.ts'
 import { EncodedPayload, type OutboundMessage } from '../messaging/outbox/message.ts'
+import { type EventRetention, retentionHeader } from '../messaging/queue/retention.ts'
 import { type Steps, wait } from '../store/transaction/steps.ts'
 
 /** The result of a topic's `encode`. A string stands for its UTF-8 bytes. */
@@ -42,7 +43,7 @@ export interface DecodedEvent {
 export type Encode<Event> = (event: Event) => EncodedRecord | Promise<EncodedRecord>
 export type Decode = (record: BrokerRecord) => DecodedEvent | undefined | Promise<DecodedEvent | undefined>
 
-interface FormatOptions {
+interface FormatOptions extends EventRetention {
   readonly events: Readonly<Record<string, StandardSchemaV1>>
   key(data: unknown): string
   readonly order: 'publish' | 'commit'
@@ -79,7 +80,9 @@ export class TopicFormat {
     )
   }
 
-  *toMessage(type: string, data: unknown, given?: Given): Steps<OutboundMessage> {
+  *toMessage(type: string, data: unknown, options?: Given): Steps<OutboundMessage> {
+    const retention = retentionHeader(this.#options)
+    const given = retention ? { ...options, headers: { ...options?.headers, ...retention } } : options
     checkArguments('topic.publish', this.declares(type))
     const { encode, decode, order, maxPayloadBytes } = this.#options
     const { schema, subject, head, maxDataBytes } = this.#types.get(type) as EventType

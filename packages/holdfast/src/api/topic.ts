@@ -11,6 +11,7 @@ import {
   type EntriesOf,
   flag,
   functionOf,
+  lifetimeMs,
   oneOf,
   resolveOptions,
   storedName,
@@ -28,6 +29,7 @@ import {
 } from '../messaging/inbox/consumer-options.ts'
 import { idempotencyRecordOf } from '../messaging/inbox/handle.ts'
 import { type ReceivedMessage, storableName } from '../messaging/inbox/received-message.ts'
+import { EVENT_RETENTION_MS } from '../messaging/queue/retention.ts'
 import { writeIdempotencyRecord } from '../primitives/idempotency/record.ts'
 import { IDEMPOTENCY_RECORD_KEY_MAX } from '../primitives/idempotency/record-key.ts'
 import { applicationTx } from '../store/orm/application-tx.ts'
@@ -54,6 +56,13 @@ export interface TopicDefinition<E extends Events> {
   readonly order?: 'publish' | 'commit' | undefined
   /** The maximum size of an event as JSON, in UTF-8 bytes. A binary value counts as base64. Default 1 MiB. */
   readonly maxPayloadBytes?: number | undefined
+  /**
+   * The age at which the queue in the database deletes an event that all consumers have finished. `publish` stores
+   * it with each event. Default: one hour.
+   */
+  readonly retentionMs?: number | undefined
+  /** The age at which the queue also deletes an unfinished event, which is then lost. Default: never. */
+  readonly maxRetentionMs?: number | undefined
   /** The name of an entry in the option `brokers` of `holdfast`. Default: the transport of all other topics. */
   readonly broker?: string | undefined
   /**
@@ -112,7 +121,7 @@ export type EventHandlers<Tx, E extends Events> = {
 }
 
 export interface TopicConsumerOptions extends ConsumerOptions {
-  /** Set it to false if you call `handle`. A worker then only deletes the consumer's old records. Default true. */
+  /** Set it to false if you call `handle`. A worker then does not read the topic. Default true. */
   readonly subscribe?: boolean | undefined
 }
 
@@ -203,6 +212,8 @@ const Definition = v.object({
   key: functionOf<(data: unknown) => string>(),
   order: v.optional(oneOf('publish', 'commit'), 'publish'),
   maxPayloadBytes: v.optional(count(1, 268_435_456), 1_048_576),
+  retentionMs: v.optional(lifetimeMs, EVENT_RETENTION_MS),
+  maxRetentionMs: v.optional(lifetimeMs),
   broker: v.optional(storedName()),
   encode: v.optional(functionOf<Encode<unknown>>()),
   decode: v.optional(functionOf<Decode>()),
@@ -240,6 +251,8 @@ export function defineTopic<Tx, E extends Events>(
       isName('an event type', type),
       isSchema(`events.${type}`, schema),
     ]),
+    resolved.retentionMs <= (resolved.maxRetentionMs ?? Infinity) ||
+      'retentionMs must be at most maxRetentionMs',
     broker === undefined ||
       transport !== undefined ||
       `the option brokers of holdfast() has no entry "${broker}" (known: ${[...owner.brokers.keys()].join(', ') || 'none'})`,
@@ -251,6 +264,7 @@ export function defineTopic<Tx, E extends Events>(
   async function toEvent(
     tx: Transaction,
     group: string,
+    { retentionMs }: { readonly retentionMs: number },
     message: ReceivedMessage,
     isWanted: (type: string) => boolean,
   ) {
@@ -259,7 +273,7 @@ export function defineTopic<Tx, E extends Events>(
     // The inbox has recorded the id of the record. `decode` may have found the producer's id inside it.
     if (event.id !== message.id) {
       const record = idempotencyRecordOf(group, { topic, id: storableName(event.id) })
-      if ((await writeIdempotencyRecord(tx, record)).kind === 'repeated') return undefined
+      if ((await writeIdempotencyRecord(tx, { ...record, retentionMs })).kind === 'repeated') return undefined
     }
     const { key, publishedAtMs } = message
     return { ...event, key: key ?? '', headers: applicationHeaders(message), publishedAtMs }
@@ -318,7 +332,7 @@ export function defineTopic<Tx, E extends Events>(
       )
       const tuning = resolveOptions('topic.consumer', SingleOptions, options)
       const handler: Handler = async (open, message, context) => {
-        const event = await toEvent(open, name, message, (type) => handlers.has(type))
+        const event = await toEvent(open, name, tuning, message, (type) => handlers.has(type))
         if (event === undefined) return
         const { type, data, ...info } = event
         await handlers.get(type)?.(applicationTx<Tx>(open), data, { ...info, ...context })
@@ -331,7 +345,7 @@ export function defineTopic<Tx, E extends Events>(
       const tuning = resolveOptions('topic.batchConsumer', BatchOptions, options)
       const batchHandler: BatchHandler = async (open, messages, context) => {
         const received = []
-        for (const message of messages) received.push(await toEvent(open, name, message, () => true))
+        for (const message of messages) received.push(await toEvent(open, name, tuning, message, () => true))
         const events = received.filter((event) => event !== undefined)
         if (events.length > 0) await handler(applicationTx<Tx>(open), events as ReceivedEvent<E>[], context)
       }

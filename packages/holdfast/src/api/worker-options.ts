@@ -5,14 +5,12 @@ import {
   type EntriesOf,
   resolveOptions,
   storedName,
-  TEN_YEARS_MS,
 } from '../core/validation/option-schemas.ts'
 import { RelayOptions } from '../messaging/outbox/relay/relay-options.ts'
 import { StoreQueueOptions } from '../messaging/queue/store-queue.ts'
 import { leaseTtlMs } from '../primitives/lease/acquire.ts'
 import { OWNER_LABEL_MAX } from '../primitives/lease/owner.ts'
 import { type SagaRunnerOptions, SagaRunnerSchema } from '../workflows/saga/runner/runner-options.ts'
-import { stepRetentionMs } from './barriers.ts'
 import type { DefinedWork } from './internals.ts'
 
 export interface WorkerOptions {
@@ -28,21 +26,10 @@ export interface WorkerOptions {
    * Default: see `RelayOptions`.
    */
   readonly relay?: RelayOptions | undefined
-  /** Tunes the queue in the database, for example its `retentionMs`. Default: see `StoreQueueOptions`. */
+  /** Tunes the queue in the database, for example its `partitions`. Default: see `StoreQueueOptions`. */
   readonly queue?: StoreQueueOptions | undefined
   /**
-   * `retentionMs` is how long consumers remember handled events. A duplicate that arrives later is handled
-   * again. Default: 7 days.
-   */
-  readonly inbox?: { readonly retentionMs?: number | undefined } | undefined
-  /**
-   * `retentionMs` is how long `sagaStep` and `sagaHandler` remember a step. After that, a duplicate runs
-   * again and a compensation has no effect. Set it on all workers, above the duration of the longest saga
-   * that calls this service. Default: 30 days.
-   */
-  readonly participants?: { readonly retentionMs?: number | undefined } | undefined
-  /**
-   * Tunes how sagas and schedules run, for example their `concurrency` and `retentionMs`. Default: see
+   * Tunes how sagas and schedules run, for example their `concurrency`. Default: see
    * `SagaRunnerOptions`.
    */
   readonly sagas?: SagaRunnerOptions | undefined
@@ -65,11 +52,6 @@ export const WorkerSchema = v.object({
   ttlMs: v.optional(leaseTtlMs),
   relay: v.optional(RelayOptions, {}),
   queue: v.optional(StoreQueueOptions, {}),
-  inbox: v.optional(
-    v.object({ retentionMs: v.optional(durationMs({ max: TEN_YEARS_MS }), 604_800_000) }),
-    {},
-  ),
-  participants: v.optional(v.object({ retentionMs: stepRetentionMs }), {}),
   sagas: v.optional(SagaRunnerSchema, {}),
 } satisfies EntriesOf<WorkerOptions>)
 
@@ -89,7 +71,7 @@ export function resolveWorkerOptions(all: readonly DefinedWork[], given?: Worker
     sagas: [...new Set(all.flatMap(({ saga }) => saga ?? []))],
     recurring: all.flatMap(({ recurring }) => recurring ?? []),
   }
-  return { ...options, sagas, sagaRetentionMs: sagas.sagas.length > 0 && sagas.retentionMs }
+  return { ...options, sagas }
 }
 
 export type ResolvedWorkerOptions = ReturnType<typeof resolveWorkerOptions>

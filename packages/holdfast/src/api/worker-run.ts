@@ -1,9 +1,9 @@
 import type * as v from 'valibot'
 import { HISTORY_INTERVAL_MS, historyCounts, recordHistory, type WorkCounts } from '../admin/api/history.ts'
+import { cleanUp } from '../admin/tables/cleanup.ts'
 import { withInfoAsDebug } from '../core/diagnostics/log.ts'
 import { isHoldfastError, isPermanent } from '../core/errors/errors.ts'
 import { anySignal, orAbort, throwIfAborted } from '../core/time/abort.ts'
-import { pruneInbox } from '../messaging/inbox/consumer.ts'
 import { CONSUMER_TTL_MS } from '../messaging/inbox/consumer-options.ts'
 import { RELAY_TTL_MS } from '../messaging/outbox/relay/relay-options.ts'
 import { createQueue, type WorkerQueue } from '../messaging/queue/store-queue.ts'
@@ -12,16 +12,16 @@ import { every } from '../primitives/worker/every.ts'
 import { type GroupHealth, healthOfParts } from '../primitives/worker/group.ts'
 import { runTogether } from '../primitives/worker/run-together.ts'
 import { requireSchema } from '../store/transaction/schema-check.ts'
-import { purgeEnded } from '../workflows/saga/runner/retention.ts'
+import { pruneBarriers } from '../workflows/saga/runner/retention.ts'
 import { SagaRunner } from '../workflows/saga/runner/runner.ts'
-import { pruneParticipants } from './barriers.ts'
 import { hasDueWork } from './due-work.ts'
-import type { DefinedConsumer, DefinedWork, Internals } from './internals.ts'
+import type { DefinedWork, Internals } from './internals.ts'
 import { MessageParts } from './message-parts.ts'
-import { pruneOnce } from './once.ts'
 import type { DrainOptions, ResolvedWorkerOptions } from './worker-options.ts'
 
-const CLEANUP_MS = 600_000
+/** The share of a drain's time after which it starts no further batch of its first cleanup. */
+const CLEANUP_SHARE = 0.25
+const HISTORY_TIMEOUT_MS = 1_000
 const DRAIN_POLL_MS = 10
 
 /** The parts of a worker, from one `start` until the next `stop`. */
@@ -63,7 +63,6 @@ export class WorkerRun {
       queue: this.#queue,
       relay: { ...relay, ...quick, owner: label, ttlMs: relay.ttlMs ?? ttlMs ?? RELAY_TTL_MS },
       shared: {
-        ...options.inbox,
         owner: label,
         ttlMs: ttlMs ?? CONSUMER_TTL_MS,
         ...pick({ deadLetterPollIntervalMs: 50 }),
@@ -78,7 +77,11 @@ export class WorkerRun {
       others.set('sagas', this.#sagas)
     }
     for (const { part } of all) if (part !== undefined && !isDrain) others.set(part.name, part.create())
-    const cleanup = { name: 'delete old records', intervalMs: CLEANUP_MS, isDelayed: isDrain }
+    const cleanup = {
+      name: 'delete expired rows',
+      intervalMs: options.queue.sweepIntervalMs,
+      isDelayed: isDrain,
+    }
     const history = { name: 'record the history', intervalMs: HISTORY_INTERVAL_MS, isDelayed: true }
     this.#main = background(
       { name: 'worker', clock: store.clock, log, drainTimeoutMs: 1_000 },
@@ -90,8 +93,11 @@ export class WorkerRun {
         await runTogether(
           life,
           (inner) => this.#messages.run(inner),
-          (inner) => every(inner, cleanup, (signal) => this.#pruneShared(signal)),
-          (inner) => every(inner, history, (signal) => this.#recordHistory(signal)),
+          (inner) => every(inner, cleanup, (signal) => this.#cleanUp(signal)),
+          (inner) =>
+            every(inner, history, (signal) =>
+              requireSchema(store, { signal }).then(() => this.#recordHistory(signal)),
+            ),
         )
       },
     )
@@ -131,7 +137,33 @@ export class WorkerRun {
 
   async drain({ timeoutMs, idleMs, signal }: v.InferOutput<typeof DrainOptions>): Promise<boolean> {
     const { clock } = this.#owner.store
-    const endMs = clock.monotonic() + timeoutMs
+    const startMs = clock.monotonic()
+    const timeout = AbortSignal.timeout(Math.ceil(timeoutMs))
+    const late = anySignal(timeout, signal) ?? timeout
+    const cleanUpFor = async (ms: number): Promise<void> => {
+      while ((await this.#cleanUp(late)) === 'more' && clock.monotonic() < startMs + ms);
+    }
+    // This begins before the parts have started, and continues beside them.
+    const first = this.#tolerate(orAbort(cleanUpFor(timeoutMs * CLEANUP_SHARE), late), late)
+    const isIdle = await this.#untilIdle(startMs + timeoutMs, idleMs, signal)
+    await first
+    if (isIdle && !timeout.aborted) await this.#tolerate(orAbort(cleanUpFor(timeoutMs), late), late)
+    const last = isIdle ? late : AbortSignal.timeout(HISTORY_TIMEOUT_MS)
+    if (this.stopped === undefined) await this.#tolerate(this.#recordHistory(last), last)
+    return isIdle
+  }
+
+  /** Housekeeping must not keep a drain from its work. The drain itself reports a wrong schema version. */
+  #tolerate<T>(work: Promise<T>, signal: AbortSignal): Promise<T | undefined> {
+    return work.catch((error: unknown) => {
+      if (!signal.aborted && !isHoldfastError(error, 'SCHEMA_REVISION'))
+        this.#owner.log.warn('could not delete expired rows or record the history', { error })
+      return undefined
+    })
+  }
+
+  async #untilIdle(endMs: number, idleMs: number, signal: AbortSignal | undefined): Promise<boolean> {
+    const { clock } = this.#owner.store
     const hasBroker =
       this.#owner.openBroker !== undefined || this.#all.some(({ consumer }) => consumer?.transport)
     const quietMs = hasBroker ? idleMs : 0
@@ -149,10 +181,7 @@ export class WorkerRun {
       })
       if (progress === undefined) quiet = undefined
       else if (quiet?.progress !== progress) quiet = { sinceMs: clock.monotonic(), progress }
-      if (quiet !== undefined && clock.monotonic() - quiet.sinceMs >= quietMs) {
-        await this.#pruneAll(signal ?? new AbortController().signal)
-        return true
-      }
+      if (quiet !== undefined && clock.monotonic() - quiet.sinceMs >= quietMs) return true
       await clock.sleep(DRAIN_POLL_MS, signal)
     }
     return false
@@ -193,29 +222,12 @@ export class WorkerRun {
     return recordHistory(this.#owner.store, signal)
   }
 
-  /**
-   * Deletes the old records that no other part deletes. The queue sweeps itself only while it is in use.
-   */
-  async #pruneShared(signal: AbortSignal): Promise<void> {
-    await pruneOnce(this.#owner, signal)
-    await pruneParticipants(this.#owner, this.#options.participants.retentionMs, signal)
-    for (const { unsubscribed } of this.#all) await this.#pruneInbox(unsubscribed, signal)
-    while ((await this.#queue.sweep()).removed > 0) signal.throwIfAborted()
-  }
-
-  async #pruneInbox(consumer: DefinedConsumer | undefined, signal: AbortSignal): Promise<void> {
-    const { retentionMs } = this.#options.inbox
-    while (consumer && (await pruneInbox(this.#owner.store, consumer.group, retentionMs, signal)) === 'more');
-  }
-
-  /** Runs each periodic cleanup once, because a drain ends before their first interval. */
-  async #pruneAll(signal: AbortSignal): Promise<void> {
+  async #cleanUp(signal: AbortSignal): Promise<'more' | undefined> {
     const { store } = this.#owner
-    const { sagas, sagaRetentionMs } = this.#options
-    await this.#pruneShared(signal)
-    await this.#recordHistory(signal)
-    for (const { consumer } of this.#all) await this.#pruneInbox(consumer, signal)
-    const names = sagas.sagas.map(({ name }) => name)
-    if (sagaRetentionMs !== false) await purgeEnded(store, { olderThanMs: sagaRetentionMs, names, signal })
+    if (await cleanUp(store, signal)) return 'more'
+    // The database of a barrier may be down or closed, which says nothing about this worker.
+    return (await this.#tolerate(pruneBarriers(store, this.#options.sagas.sagas, signal), signal))
+      ? 'more'
+      : undefined
   }
 }

@@ -37,7 +37,7 @@ export interface Worker {
    */
   stop(options?: { readonly drainTimeoutMs?: number }): Promise<void>
   /**
-   * Does all work that is due, and deletes old records. Use it in tests and serverless functions. A worker
+   * Deletes expired rows, and does all work that is due. Use it in tests and serverless functions. A worker
    * that was not running starts for this call, without its leaders, and stops afterwards.
    *
    * Due work includes the ticks of schedules, and retries and sleeps that end within one second. Holdfast

@@ -11,7 +11,7 @@ import {
 import { standardSchemaOption } from '../../workflows/participant/call-options.ts'
 import { type HttpStep, stepRoute } from '../../workflows/participant/http/answer-step.ts'
 import { STEP_MAX, STEP_PHASES } from '../../workflows/participant/step.ts'
-import { barrierOf } from '../barriers.ts'
+import { barrierOf, stepRetentionMs } from '../barriers.ts'
 import type { Holdfast } from '../holdfast.ts'
 import { internalsOf } from '../internals.ts'
 
@@ -25,6 +25,7 @@ const Options = v.object({
   cancel: v.optional(functionOf()),
   maxPayloadBytes: v.optional(count(1, 100_000_000)),
   timeoutMs: v.optional(durationMs()),
+  retentionMs: stepRetentionMs,
 } satisfies EntriesOf<HttpStep>)
 
 /**
@@ -35,7 +36,7 @@ const Options = v.object({
  * To refuse the step, throw `new HoldfastError('STEP_REFUSED', { reason })`. After other errors, the saga
  * retries.
  *
- * Workers delete the records of steps after `participants.retentionMs`, so this database needs a worker.
+ * Workers delete the records of steps after `retentionMs`, so this database needs a worker.
  *
  * The route does not authenticate its caller. For Express, Fastify and NestJS, wrap it in `toNodeHandler`.
  *
@@ -56,7 +57,7 @@ export function sagaStep<Tx, Input = unknown, Result = unknown>(
 ): (request: Request) => Promise<Response> {
   const owner = internalsOf('sagaStep', hf)
   checkArguments('sagaStep', isObject('step', step))
-  resolveOptions('sagaStep', Options, step)
+  const { retentionMs } = resolveOptions('sagaStep', Options, step)
   checkArguments(
     'sagaStep',
     STEP_PHASES.some((phase) => step[phase] !== undefined) || 'a step must define "do" or "try"',
@@ -64,5 +65,5 @@ export function sagaStep<Tx, Input = unknown, Result = unknown>(
     (step.try === undefined) === (step.confirm === undefined) || 'define "try" and "confirm" together',
     (step.try === undefined) === (step.cancel === undefined) || 'define "try" and "cancel" together',
   )
-  return stepRoute(barrierOf(owner, 'http'), { ...step }, owner.log)
+  return stepRoute(barrierOf(owner, 'http', retentionMs), { ...step }, owner.log)
 }

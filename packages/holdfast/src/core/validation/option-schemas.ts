@@ -214,3 +214,12 @@ export function isAtMost<Options extends Readonly<Record<string, unknown>>>(
     addIssue({ message: `${name} (${value}) must be at most ${maxName} (${max})` })
   })
 }
+
+/** A thousand years. The sum with any stored time still fits a 64-bit integer. */
+export const FOREVER_MS = 100 * TEN_YEARS_MS
+
+/** A lifetime that is stored with a row, in whole milliseconds. */
+export const lifetimeMs = v.pipe(
+  ageMs,
+  v.transform((ms) => Math.min(Math.ceil(ms), FOREVER_MS)),
+)

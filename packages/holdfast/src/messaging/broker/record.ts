@@ -51,8 +51,11 @@ interface Exact {
   headers?: [name: string, value: string | null][]
 }
 
+/** The lifetime of an event in the queue (queue/retention.ts). Other brokers do not receive it. */
+export const RETENTION_HEADER = 'holdfast-retention'
+
 export function isReservedHeader(name: string): boolean {
-  return name === EXACT || name === ROUTING_KEY
+  return name === EXACT || name === ROUTING_KEY || name === RETENTION_HEADER
 }
 
 /** `orderKey` replaces the record's key as the key of the message. */
@@ -113,8 +116,8 @@ export function brokerRecordOf(message: MessageContent): BrokerRecord {
 
 /** Returns the headers without those that this file has added. */
 export function applicationHeaders({ headers }: Pick<Message, 'headers'>): Message['headers'] {
-  if (headers[EXACT] === undefined && headers[ROUTING_KEY] === undefined) return headers
-  const { [EXACT]: _exact, [ROUTING_KEY]: _routingKey, ...rest } = headers
+  if ((headers[EXACT] ?? headers[ROUTING_KEY] ?? headers[RETENTION_HEADER]) === undefined) return headers
+  const { [EXACT]: _exact, [ROUTING_KEY]: _routingKey, [RETENTION_HEADER]: _retention, ...rest } = headers
   return rest
 }
 

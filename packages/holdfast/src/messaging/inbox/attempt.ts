@@ -149,7 +149,17 @@ export class Attempts {
     if (retried !== undefined) return (await retried.claim(tx)) ? works : []
     const { scope, phase } = idempotencyRecordOf(this.#options.group, message)
     const ids = [...new Set(works.map((work) => work.message.id))]
-    const unseen = new Set((await writeIdempotencyRecords(tx, { scope, phase, ids, lease })).first)
+    const unseen = new Set(
+      (
+        await writeIdempotencyRecords(tx, {
+          scope,
+          phase,
+          ids,
+          lease,
+          retentionMs: this.#options.retentionMs,
+        })
+      ).first,
+    )
     return works.filter((work) => unseen.delete(work.message.id))
   }
 

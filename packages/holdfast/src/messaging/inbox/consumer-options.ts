@@ -1,7 +1,8 @@
 import * as v from 'valibot'
 import type { Log } from '../../core/diagnostics/log.ts'
 import type { Check } from '../../core/validation/arguments.ts'
-import { count, durationMs, type EntriesOf, oneOf } from '../../core/validation/option-schemas.ts'
+import { count, durationMs, type EntriesOf, lifetimeMs, oneOf } from '../../core/validation/option-schemas.ts'
+import { RECORD_RETENTION_MS } from '../../primitives/idempotency/tables.ts'
 import type { Isolation } from '../../store/sql/dialect.ts'
 import type { BegunTransaction } from '../../store/store.ts'
 import { isolation } from '../../store/transaction/transaction-options.ts'
@@ -61,6 +62,11 @@ export interface ConsumerOptions {
    * checks. Default 5,000.
    */
   readonly deadLetterPollIntervalMs?: number | undefined
+  /**
+   * How long the consumer remembers a handled event, on the store's clock. A duplicate that arrives later is
+   * handled again. Default: 7 days.
+   */
+  readonly retentionMs?: number | undefined
   /** The position at which a new group starts to read. Default `earliest`. */
   readonly from?: 'earliest' | 'latest' | undefined
 }
@@ -73,6 +79,7 @@ export const ConsumerOptions = v.object({
   isolation: v.optional(isolation),
   handlerTimeoutMs: v.optional(durationMs(), 30_000),
   deadLetterPollIntervalMs: v.optional(durationMs({ min: 0 }), 5_000),
+  retentionMs: v.optional(lifetimeMs, RECORD_RETENTION_MS),
   from: v.optional(oneOf('earliest', 'latest'), 'earliest'),
 } satisfies EntriesOf<ConsumerOptions>)
 
@@ -112,11 +119,6 @@ export interface ResolvedConsumer extends ConsumerDefinition {
   readonly broker: Broker
   /** The partitions of a killed process are taken over after this time. */
   readonly ttlMs: number
-  /**
-   * How long the consumer remembers handled messages, on the store's clock. A duplicate that arrives later is
-   * handled again.
-   */
-  readonly retentionMs: number
   /** The name under which this process holds its leases, from `uniqueOwner`. */
   readonly owner: string
   readonly log: Log

@@ -1,15 +1,12 @@
 import { aborted } from '../../core/time/abort.ts'
 import { deferred } from '../../core/time/deferred.ts'
-import { pruneIdempotencyRecords } from '../../primitives/idempotency/prune.ts'
 import { uniqueOwner } from '../../primitives/lease/owner.ts'
 import { runPartitions } from '../../primitives/lease/run-partitions.ts'
 import { type Background, BackgroundPart, type Life } from '../../primitives/worker/background.ts'
-import { every } from '../../primitives/worker/every.ts'
 import { runTogether } from '../../primitives/worker/run-together.ts'
 import { PrioritySemaphore } from '../../store/priority-semaphore.ts'
 import type { Store } from '../../store/store.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
-import { pruneAttempts } from './crash-records.ts'
 import { retryDeadLetters } from './dead-letter-retries.ts'
 import { maxHandlerConnections } from './handler-turns.ts'
 import type { MessageSource } from './message-source.ts'
@@ -42,9 +39,6 @@ export interface Consumer extends Background {
 }
 
 const DRAIN_MS = 10_000
-
-/** The maximum number of rows that one pruning transaction deletes. */
-const PRUNE_MAX = 1_000
 
 /**
  * Returns a consumer, which handles the messages of `topic` for `group` after it was started. Each message is
@@ -135,7 +129,6 @@ class ConsumerRun {
         if (!life.stopping.aborted) await this.#readTopic(life)
       },
       (life) => retryDeadLetters(life, store, options, this),
-      (life) => keepPruningIdempotencyRecords(life, store, options.group, options.retentionMs),
       ({ stopping }) => Promise.race([this.#failed.promise, aborted(stopping)]),
     )
   }
@@ -180,32 +173,6 @@ class ConsumerRun {
     for (const { source } of this.#partitions) if (source === undefined) return
     this.#life.started()
   }
-}
-
-/** Periodically deletes idempotency records and attempt counters that are older than `retentionMs`. */
-function keepPruningIdempotencyRecords(
-  life: Life,
-  store: Store,
-  group: string,
-  retentionMs: number,
-): Promise<void> {
-  const intervalMs = Math.min(600_000, Math.max(1_000, retentionMs / 20))
-  return every(life, { name: 'delete old idempotency records', intervalMs, isDelayed: true }, (signal) =>
-    pruneInbox(store, group, retentionMs, signal),
-  )
-}
-
-/** Deletes one batch of a group's old records. Returns `more` if the batch was full. */
-export async function pruneInbox(
-  store: Store,
-  group: string,
-  retentionMs: number,
-  signal: AbortSignal,
-): Promise<'more' | undefined> {
-  const limits = { scope: `inbox/${group}`, olderThanMs: retentionMs, limit: PRUNE_MAX }
-  const records = await pruneIdempotencyRecords(store, { ...limits, maxBatches: 1, signal })
-  const attempts = await store.transaction((tx) => pruneAttempts(tx, limits), { signal })
-  return Math.max(records, attempts) >= PRUNE_MAX ? 'more' : undefined
 }
 
 function leaseScope(group: string, topic: string): string {

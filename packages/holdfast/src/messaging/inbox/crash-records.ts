@@ -13,6 +13,7 @@
 
 import type { IdempotencyRecordKey } from '../../primitives/idempotency/record-key.ts'
 import type { LeaseRef } from '../../primitives/lease/lease.ts'
+import type { Expiry } from '../../primitives/worker/expiry.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Transaction } from '../../store/store.ts'
 
@@ -93,23 +94,12 @@ export async function deleteAttempts(tx: Transaction, record: Required<Idempoten
   )
 }
 
-/**
- * Deletes up to `limit` attempt counters that are older than `olderThanMs`. Such counters are left behind if
- * the broker loses a message. Returns the number of deleted rows.
- */
-export async function pruneAttempts(
-  tx: Transaction,
-  { scope, olderThanMs, limit }: { scope: string; olderThanMs: number; limit: number },
-): Promise<number> {
-  const table = tx.store.table('inbox_attempt')
-  const rows = await tx.query<{ id: string }>(
-    sql`select id from ${table} where scope = ${scope} and started_at_ms < ${tx.store.clock.now() - olderThanMs} limit ${limit}`,
-  )
-  if (rows.length === 0) return 0
-  const ids = rows.map((row) => row.id)
-  return tx.execute(
-    sql`delete from ${table} where scope = ${scope} and ${tx.store.dialect.isOneOf(sql.ident('id'), 'text', ids)}`,
-  )
+/** Attempt counters are left behind if the broker loses a message. */
+export const attemptExpiry: Expiry = {
+  table: 'inbox_attempt',
+  key: 'scope, id, phase',
+  where: (nowMs) => sql`started_at_ms < ${nowMs} - ${7 * 86_400_000}`,
+  order: 'started_at_ms',
 }
 
 function matchesIdempotencyRecord({ scope, id, phase }: Required<IdempotencyRecordKey>): Sql {

@@ -24,19 +24,25 @@ export async function storeDeadLetter(
   message: Message,
   {
     group,
+    retentionMs,
     lease,
     partition,
     attempts,
     error,
   }: {
     readonly group: string
+    readonly retentionMs: number
     readonly lease: LeaseRef
     readonly partition: number
     readonly attempts: number
     readonly error: unknown
   },
 ): Promise<boolean> {
-  const { kind } = await writeIdempotencyRecord(tx, { ...idempotencyRecordOf(group, message), lease })
+  const { kind } = await writeIdempotencyRecord(tx, {
+    ...idempotencyRecordOf(group, message),
+    lease,
+    retentionMs,
+  })
   if (kind === 'repeated') return false
   await putDeadLetter(tx, {
     source: inboxSource(group),

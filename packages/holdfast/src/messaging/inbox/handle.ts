@@ -20,11 +20,11 @@ export async function handleMessage(
   tx: Transaction,
   message: Message,
   work: (message: ReceivedMessage) => unknown,
-  options: ReceiveOptions & { readonly group: string },
+  options: ReceiveOptions & { readonly group: string; readonly retentionMs: number },
 ): Promise<0 | 1> {
   await failpoint('inbox.handle.begun')
-  if ((await writeIdempotencyRecord(tx, idempotencyRecordOf(options.group, message))).kind === 'repeated')
-    return 0
+  const record = { ...idempotencyRecordOf(options.group, message), retentionMs: options.retentionMs }
+  if ((await writeIdempotencyRecord(tx, record)).kind === 'repeated') return 0
   await failpoint('inbox.handle.recorded')
   await work(receive(message, options))
   await failpoint('inbox.handle.worked')

@@ -217,7 +217,7 @@ export class HandlerRunner {
         if (work.hasRow) await deleteAttempts(tx, idempotencyRecordOf(group, message))
         if (work.isParked) await deleteParked(tx, parking.place, [message.id])
         await claim(tx, pendingRowsOf([work]), lease)
-        return storeDeadLetter(tx, message, { group, lease, partition, attempts, error })
+        return storeDeadLetter(tx, message, { ...this.#options, lease, partition, attempts, error })
       }
       if (await this.#store.transaction(store, { isolation: 'read-committed', signal })) {
         this.#totals.deadLetters += 1

@@ -1,19 +1,40 @@
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
+import { parseJsonOr } from '../../core/validation/json.ts'
+import { EXPIRY_BATCH } from '../../primitives/worker/expiry.ts'
 import { replanned } from '../../store/sql/replanned.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
+import { RETENTION_HEADER } from '../broker/record.ts'
 import { OUTBOX_PARTITIONS } from '../outbox/tables.ts'
 import { lockTopic } from './log.ts'
 
-interface QueueRetentionOptions {
+export interface EventRetention {
   /** The age at which a message is deleted if all registered groups have finished it. */
   readonly retentionMs: number
   /** How long messages are kept if a group has not finished them. Default: forever. */
   readonly maxRetentionMs?: number | undefined
 }
 
-/** The maximum number of rows that one transaction deletes. */
-const BATCH = 1_000
+export const EVENT_RETENTION_MS = 3_600_000
+
+/** A header stays with its event in every table and in `databaseBroker`. The defaults need none. */
+export function retentionHeader({ retentionMs, maxRetentionMs }: EventRetention) {
+  if (retentionMs === EVENT_RETENTION_MS && maxRetentionMs === undefined) return undefined
+  return { [RETENTION_HEADER]: `${retentionMs},${maxRetentionMs ?? ''}` }
+}
+
+const HEADERS = sql.raw(`case when headers like '%"${RETENTION_HEADER}"%' then headers end as headers`)
+
+interface AgedRow {
+  readonly age_ms: unknown
+  readonly headers: string | null
+}
+
+function hasExpired({ age_ms, headers }: AgedRow, isFinished: boolean): boolean {
+  const header = Object(parseJsonOr(headers ?? '{}', {}))[RETENTION_HEADER]
+  const [, finishedMs = EVENT_RETENTION_MS, maxMs = Infinity] = /^(\d+),(\d+)?$/.exec(header) ?? []
+  return Number(age_ms) >= Number(isFinished ? finishedMs : maxMs)
+}
 
 /** A table expression `t (topic)` with the topics in the log. It needs one index search per topic. */
 export function topicsInLog({ table }: Store): Sql {
@@ -31,41 +52,48 @@ export function topicsInLog({ table }: Store): Sql {
  * Several processes may sweep concurrently. A topic without registered groups keeps its messages for
  * `maxRetentionMs`.
  */
-export async function sweep(
-  store: Store,
-  options: QueueRetentionOptions,
-  signal: AbortSignal,
-): Promise<{ removed: number; more: boolean }> {
+export async function sweep(store: Store, signal: AbortSignal): Promise<{ removed: number; more: boolean }> {
   const { table, dialect } = store
-  const ageMs = sql`${dialect.nowMs} - (select appended_at_ms from ${table('queue_message')} where topic = t.topic order by log_offset limit 1)`
   const isRead = sql`exists (select 1 from ${table('queue_group')} where topic = t.topic)`
   // This read avoids a write transaction if there is nothing to delete.
-  const candidates = await store.read<{ topic: string }>(
+  const oldest = await store.read<AgedRow & { topic: string; is_finished: unknown }>(
     replanned(
-      sql`select topic from ${topicsInLog(store)} where ${ageMs} not between 0 and ${Math.ceil(options.retentionMs) - 1}
-        and ${options.maxRetentionMs === undefined ? isRead : sql`1 = 1`}`,
+      sql`select t.topic, ${dialect.nowMs} - appended_at_ms as age_ms, ${HEADERS},
+          case when ${isRead} and (select max((select 1 from ${table('queue_pending')} where group_id = g.id and partition_no = m.partition_no % g.partitions and log_offset = m.log_offset))
+            from ${table('queue_group')} as g where g.topic = t.topic) is null then 1 else 0 end as is_finished
+        from ${topicsInLog(store)} cross join ${firstMessage(store)}`,
     ),
+  )
+  const candidates = oldest.filter(
+    (row) => Number(row.age_ms) < 0 || hasExpired(row, Number(row.is_finished) === 1),
   )
   const counts = [0]
   for (const { topic } of candidates)
     counts.push(
-      await store.transaction((tx) => removeOld(tx, topic, options), { isolation: 'read-committed', signal }),
+      await store.transaction((tx) => removeOld(tx, topic), { isolation: 'read-committed', signal }),
     )
-  return { removed: counts.reduce((sum, count) => sum + count), more: counts.includes(BATCH) }
+  return { removed: counts.reduce((sum, count) => sum + count), more: counts.includes(EXPIRY_BATCH) }
+}
+
+/** The first message `m` of the topic `t`. */
+function firstMessage({ table, dialect }: Store): Sql {
+  const first = sql`from ${table('queue_message')} where topic = t.topic order by log_offset limit 1`
+  return dialect.lateral
+    ? sql`lateral (select * ${first}) as m`
+    : sql`${table('queue_message')} as m where m.topic = t.topic and m.log_offset = (select log_offset ${first})`
 }
 
 /**
  * Finds and deletes old messages. Both steps must be in one transaction, because after a failover the same
  * offsets could belong to new messages.
  */
-async function removeOld(tx: Transaction, topic: string, options: QueueRetentionOptions): Promise<number> {
+async function removeOld(tx: Transaction, topic: string): Promise<number> {
   const { table, dialect } = tx.store
-  const { retentionMs, maxRetentionMs = Number.POSITIVE_INFINITY } = options
   await lockTopic(tx, topic)
-  const rows = await tx.query<{ log_offset: string; age_ms: string }>(
+  const rows = await tx.query<AgedRow & { log_offset: string }>(
     replanned(
-      sql`select cast(log_offset as text) as log_offset, ${dialect.nowMs} - appended_at_ms as age_ms
-        from ${table('queue_message')} as m where topic = ${topic} order by m.log_offset limit ${BATCH}`,
+      sql`select cast(log_offset as text) as log_offset, ${dialect.nowMs} - appended_at_ms as age_ms, ${HEADERS}
+        from ${table('queue_message')} as m where topic = ${topic} order by m.log_offset limit ${EXPIRY_BATCH}`,
     ),
   )
   const needed = await firstNeeded(tx, topic)
@@ -74,7 +102,7 @@ async function removeOld(tx: Transaction, topic: string, options: QueueRetention
     const [offset, ageMs] = [BigInt(row.log_offset), Number(row.age_ms)]
     // A wrong clock may have given a message a future timestamp. It is at least as old as the next message.
     if (ageMs < 0) continue
-    if (ageMs < (needed === undefined || offset < needed ? retentionMs : maxRetentionMs)) break
+    if (!hasExpired(row, needed === undefined || offset < needed)) break
     last = offset
   }
   if (last === undefined) return 0

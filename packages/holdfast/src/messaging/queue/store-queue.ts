@@ -2,7 +2,6 @@ import * as v from 'valibot'
 import type { Log } from '../../core/diagnostics/log.ts'
 import { checkArguments, isFunction } from '../../core/validation/arguments.ts'
 import {
-  ageMs,
   durationMs,
   type EntriesOf,
   isAtMost,
@@ -44,13 +43,7 @@ export interface StoreQueueOptions {
   readonly ackIntervalMs?: number | undefined
   /** Time limit of one call of `publish`, in milliseconds. Default 10,000. */
   readonly publishTimeoutMs?: number | undefined
-  /**
-   * The age at which a message is deleted if all registered groups have acknowledged it. Default one hour.
-   */
-  readonly retentionMs?: number | undefined
-  /** How long messages are kept if a group has not acknowledged them. Default: forever. */
-  readonly maxRetentionMs?: number | undefined
-  /** Interval at which old messages are deleted, in milliseconds. Default 10,000. */
+  /** Interval at which expired messages and all other expired rows are deleted, in milliseconds. Default 10,000. */
   readonly sweepIntervalMs?: number | undefined
 }
 
@@ -64,12 +57,9 @@ export const StoreQueueOptions = v.pipe(
     maxPollIntervalMs: v.optional(durationMs(), 1_000),
     ackIntervalMs: v.optional(durationMs(), 50),
     publishTimeoutMs: v.optional(durationMs(), 10_000),
-    retentionMs: v.optional(ageMs, 3_600_000),
-    maxRetentionMs: v.optional(ageMs),
     sweepIntervalMs: v.optional(durationMs(), 10_000),
   } satisfies EntriesOf<StoreQueueOptions>),
   isAtMost('minPollIntervalMs', 'maxPollIntervalMs'),
-  isAtMost('retentionMs', 'maxRetentionMs'),
 )
 
 interface ResolvedQueueOptions extends v.InferOutput<typeof StoreQueueOptions> {
@@ -186,7 +176,7 @@ export function createQueue(store: Store, options: ResolvedQueueOptions): Worker
     },
     prepareGroup: (group) => queue.declare(group),
     removeGroup: async (group) => removeGroup(store, resolveGroupOptions('broker.removeGroup', group)),
-    sweep: async () => ({ removed: (await sweep(store, options, lifecycle.signal)).removed }),
+    sweep: async () => ({ removed: (await sweep(store, lifecycle.signal)).removed }),
     stats: async () => ({ groups: await readGroupStats(store) }),
     close: () =>
       lifecycle.close(() => {
@@ -215,13 +205,13 @@ export function createQueue(store: Store, options: ResolvedQueueOptions): Worker
     return background({ name: 'queue', clock: store.clock, log, drainTimeoutMs: STOP_MS }, async (life) => {
       await previous
       life.started()
+      // A worker sweeps its own database. The database of a broker may have no worker.
+      if (use !== 'broker') return loop.run(life)
       await runTogether(
         life,
         (inner) => loop.run(inner),
         (inner) =>
-          every(inner, sweeping, async (signal) =>
-            (await sweep(store, options, signal)).more ? 'more' : undefined,
-          ),
+          every(inner, sweeping, async (signal) => ((await sweep(store, signal)).more ? 'more' : undefined)),
       )
     })
   }

@@ -2,6 +2,7 @@ import { HoldfastError } from '../../core/errors/errors.ts'
 import { Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import type { IdempotencyRecordKey } from './record-key.ts'
+import { RECORD_RETENTION_MS } from './tables.ts'
 
 export interface IdempotencyRecordOptions extends IdempotencyRecordKey {
   /**
@@ -16,6 +17,8 @@ export interface IdempotencyRecordOptions extends IdempotencyRecordKey {
    * blocks takeovers until the transaction ends.
    */
   readonly lease?: LeaseEpoch
+  /** The earliest age at which the record is deleted. Default: 7 days. */
+  readonly retentionMs?: number
 }
 
 export interface LeaseEpoch {
@@ -116,7 +119,7 @@ export async function storeRecordResult(
   )
 }
 
-const COLUMNS = ['scope', 'id', 'phase', 'epoch', 'recorded_at_ms']
+const COLUMNS = ['scope', 'id', 'phase', 'epoch', 'recorded_at_ms', 'retention_ms']
 
 /**
  * Inserts the idempotency records that are not recorded yet, and returns their ids. If a lease is given,
@@ -137,7 +140,7 @@ async function insertIdempotencyRecords(
   options: Omit<IdempotencyRecordOptions, 'id'>,
   ids: readonly string[],
 ): Promise<string[]> {
-  const { scope, phase = '', epoch, lease } = options
+  const { scope, phase = '', epoch, lease, retentionMs = RECORD_RETENTION_MS } = options
   const { dialect } = tx.store
   const table = tx.store.table('idempotency_record')
   const [only = ''] = ids
@@ -153,7 +156,7 @@ async function insertIdempotencyRecords(
   ].filter((source) => source instanceof Sql)
   const from = sources.length > 0 ? sql` from ${sql.join(sources)}` : sql``
   const id = many ? sql`wanted.id` : sql`${only}`
-  const select = sql`select ${scope}, ${id}, ${phase}, ${epoch ?? lease?.epoch ?? 0n}, ${dialect.nowMs}${from} where 1 = 1`
+  const select = sql`select ${scope}, ${id}, ${phase}, ${epoch ?? lease?.epoch ?? 0n}, ${dialect.nowMs}, ${BigInt(retentionMs)}${from} where 1 = 1`
   if (!many) {
     const changed = await tx.execute(dialect.insertSelect(table, COLUMNS, select, { onConflict: 'ignore' }))
     return changed === 1 ? [only] : []

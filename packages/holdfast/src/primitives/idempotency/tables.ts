@@ -1,15 +1,33 @@
 import type { Ddl } from '../../store/migrations/ddl.ts'
+import { sql } from '../../store/sql/sql.ts'
+import type { Expiry } from '../worker/expiry.ts'
 
-/**
- * One row per idempotency record. Only `pruneIdempotencyRecords` uses the second index. On PostgreSQL it is a BRIN
- * index, because rows arrive in time order and a B-tree would need an entry for each row.
- */
-export const idempotencyTables: Ddl = ({ table, index }, { dialect, bigint, clustered }) => [
-  `create table ${table('idempotency_record')} (scope text not null, id text not null, phase text not null, epoch ${bigint} not null, result text, recorded_at_ms ${bigint} not null, primary key (scope, id, phase))${clustered}`,
-  `create index ${index('idempotency_record_recorded')} on ${table('idempotency_record')} ${BY_TIME[dialect]}`,
+export const RECORD_RETENTION_MS = 7 * 86_400_000
+
+/** Begins the scope of a saga's own barrier. Its rows may belong to an unfinished saga of another database. */
+const SAGA_BARRIER = 'participant/saga/'
+const EXPIRES = 'recorded_at_ms + retention_ms'
+
+/** One row per idempotency record. Its writer sets `retention_ms`. */
+export const idempotencyTables: Ddl = ({ table, index }, { bigint, clustered }) => [
+  `create table ${table('idempotency_record')} (scope text not null, id text not null, phase text not null, epoch ${bigint} not null, result text, recorded_at_ms ${bigint} not null, retention_ms ${bigint} not null default ${RECORD_RETENTION_MS}, primary key (scope, id, phase))${clustered}`,
+  `create index ${index('idempotency_record_expiry')} on ${table('idempotency_record')} ((${EXPIRES})) where scope not like '${SAGA_BARRIER}%'`,
+  `create index ${index('idempotency_record_barrier')} on ${table('idempotency_record')} (scope, (${EXPIRES})) where scope like '${SAGA_BARRIER}%'`,
 ]
 
-const BY_TIME = {
-  postgres: 'using brin (recorded_at_ms) with (pages_per_range = 32)',
-  sqlite: '(scope, recorded_at_ms)',
+/** A duplicate is no longer detected after its idempotency record was deleted. */
+export const recordExpiry: Expiry = {
+  table: 'idempotency_record',
+  key: 'scope, id, phase',
+  where: (nowMs) => sql`${sql.raw(`scope not like '${SAGA_BARRIER}%' and ${EXPIRES}`)} < ${nowMs}`,
+  order: EXPIRES,
+}
+
+/** The barrier rows of one kind of saga that expired more than `heldMs` ago. */
+export function barrierExpiry(saga: string, heldMs: number): Expiry {
+  return {
+    ...recordExpiry,
+    where: (nowMs) =>
+      sql`scope = ${SAGA_BARRIER + saga} and ${sql.raw(`scope like '${SAGA_BARRIER}%' and ${EXPIRES}`)} < ${nowMs} - ${heldMs}`,
+  }
 }

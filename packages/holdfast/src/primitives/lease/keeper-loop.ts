@@ -20,7 +20,6 @@
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { isPermanent } from '../../core/errors/errors.ts'
 import { aborted } from '../../core/time/abort.ts'
-import { sql } from '../../store/sql/sql.ts'
 import type { BegunTransaction, Store } from '../../store/store.ts'
 import type { Life } from '../worker/background.ts'
 import { acquireAll } from './acquire.ts'
@@ -154,7 +153,6 @@ export class KeptLeases {
     if (share && !seen.members.has(owner)) {
       await this.#acquire(this.#membersScope, [owner])
       seen.members.add(owner)
-      await this.#deleteOldMembers()
     }
     if (seen.isPaused !== this.#isPaused)
       this.#life.log.info(seen.isPaused ? 'paused by an operator' : 'resumed by an operator', { scope })
@@ -226,15 +224,6 @@ export class KeptLeases {
       urgent: true,
       ...this.#requestLimits(),
     })
-  }
-
-  /** Deletes membership leases that expired long ago. This is safe, because their names are never reused. */
-  async #deleteOldMembers(): Promise<void> {
-    const ageMs = Math.max(10 * this.#options.ttlMs, 600_000)
-    await this.#store.autocommit(
-      sql`delete from ${this.#store.table('lease')} where scope = ${this.#membersScope} and until_ms < ${this.#store.dialect.nowMs} - ${ageMs}`,
-      { urgent: true, ...this.#requestLimits() },
-    )
   }
 
   /**

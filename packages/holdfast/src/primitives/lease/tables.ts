@@ -1,4 +1,6 @@
 import type { Ddl } from '../../store/migrations/ddl.ts'
+import { sql } from '../../store/sql/sql.ts'
+import type { Expiry } from '../worker/expiry.ts'
 
 /**
  * One row per lease. Expired leases keep their rows, because an epoch must never decrease.
@@ -6,6 +8,16 @@ import type { Ddl } from '../../store/migrations/ddl.ts'
  *   renewals cheaper on PostgreSQL.
  * - `ttl_ms` is the duration of the last grant or renewal. It limits the remaining time.
  */
-export const leaseTables: Ddl = ({ table }, { bigint, updated }) => [
+export const leaseTables: Ddl = ({ table, index }, { bigint, updated }) => [
   `create table ${table('lease')} (scope text not null, name text not null, owner text not null, epoch ${bigint} not null, until_ms ${bigint} not null, ttl_ms ${bigint} not null default 10000, primary key (scope, name))${updated}`,
+  `create index ${index('lease_member')} on ${table('lease')} (name) where name = owner`,
 ]
+
+/** Deleting the membership lease of a former process is safe, because its name is never reused. */
+export const memberExpiry: Expiry = {
+  table: 'lease',
+  key: 'scope, name',
+  where: (nowMs) =>
+    sql`name = owner and scope like '%/members' and until_ms + 10 * ttl_ms + 600000 < ${nowMs}`,
+  order: 'name',
+}

@@ -1,8 +1,16 @@
 import * as v from 'valibot'
 import { isSchema } from '../../core/validation/arguments.ts'
-import { count, type EntriesOf, flag, oneOf, valueThat } from '../../core/validation/option-schemas.ts'
+import {
+  count,
+  type EntriesOf,
+  flag,
+  lifetimeMs,
+  oneOf,
+  valueThat,
+} from '../../core/validation/option-schemas.ts'
 import type { StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
 import { isMergeable, type MergePolicy } from './policy.ts'
+import { CONFLICT_RETENTION_MS } from './tables.ts'
 
 /** The options of one collection. Use the same options at every member, or their reads can differ. */
 // biome-ignore lint/suspicious/noExplicitAny: the default must accept collections of every value type
@@ -22,6 +30,8 @@ export interface CollectionOptions<T = any> {
   readonly onStale?: 'refuse' | 'sibling'
   /** Whether conflicts are logged. Default: false for a `Mergeable`, true for all other policies. */
   readonly logConflicts?: boolean
+  /** How long a logged conflict is kept. Default: 30 days. */
+  readonly conflictRetentionMs?: number
   /**
    * Limits the concurrent versions of a record. At the limit, writes with an outdated `context` fail with
    * REPLICA_SIBLINGS. The limit does not apply to a `Mergeable`. Default 16.
@@ -62,6 +72,7 @@ export function resolveCollection(name: string, given: v.InferOutput<typeof Coll
     onStale:
       given.onStale ?? (given.merge === 'multi-value' || isMergeable(given.merge) ? 'sibling' : 'refuse'),
     logConflicts: given.logConflicts ?? !isMergeable(given.merge),
+    conflictRetentionMs: given.conflictRetentionMs,
     maxSiblings: given.maxSiblings,
   })
 }
@@ -75,6 +86,7 @@ export const CollectionOptions = v.pipe(
       ),
       onStale: v.optional(oneOf('refuse', 'sibling')),
       logConflicts: v.optional(flag),
+      conflictRetentionMs: v.optional(lifetimeMs, CONFLICT_RETENTION_MS),
       maxSiblings: v.optional(count(1, 1_000), 16),
     } satisfies EntriesOf<CollectionOptions>,
     'must be an object with a merge option',

@@ -71,14 +71,18 @@ function decideConflict(state: RecordState, policy: Collection['merge']): Confli
 }
 
 /** Logs a conflict. The same conflict is stored once, however often it arrives. */
-export async function logConflict(tx: Transaction, conflict: Omit<Conflict, 'atMs'>): Promise<void> {
+export async function logConflict(
+  tx: Transaction,
+  conflict: Omit<Conflict, 'atMs'>,
+  retentionMs: number,
+): Promise<void> {
   const { dialect } = tx.store
   const { id, collection, key, policy, sides, decision } = conflict
   await tx.execute(
     dialect.insertSelect(
       tx.store.table('replica_conflict'),
-      ['id', 'collection', 'record_key', 'policy', 'sides', 'decision', 'at_ms'],
-      sql`select ${id}, ${collection}, ${key}, ${policy}, ${JSON.stringify(sides)}, ${JSON.stringify(decision)}, ${dialect.nowMs} where 1 = 1`,
+      ['id', 'collection', 'record_key', 'policy', 'sides', 'decision', 'at_ms', 'retention_ms'],
+      sql`select ${id}, ${collection}, ${key}, ${policy}, ${JSON.stringify(sides)}, ${JSON.stringify(decision)}, ${dialect.nowMs}, ${BigInt(retentionMs)} where 1 = 1`,
       { onConflict: 'ignore' },
     ),
   )

@@ -19,8 +19,6 @@ import type { ResolvedReplica } from './replica-options.ts'
 
 interface Pruned {
   readonly tombstones: number
-  readonly conflicts: number
-  readonly acks: number
 }
 
 /**
@@ -28,7 +26,6 @@ interface Pruned {
  * transaction and the allowed clock drift between members.
  */
 export const PRUNE_MARGIN_MS = 600_000
-const ACK_KEPT_MS = 86_400_000
 const BATCH = 500
 
 /**
@@ -49,17 +46,16 @@ export function pruneBefore(
   return Math.min(...(instants as number[])) - maxMessageAgeMs - PRUNE_MARGIN_MS
 }
 
-/** Prunes old tombstones, conflicts and acknowledgements, in batches. */
+/** Prunes old tombstones in batches. */
 export async function prune(
   store: Store,
   { members, id }: ResolvedReplica,
   given: {
     readonly maxMessageAgeMs: number
-    readonly conflictRetentionMs: number
     readonly signal?: AbortSignal
   },
 ): Promise<Pruned> {
-  const { maxMessageAgeMs, conflictRetentionMs, signal } = given
+  const { maxMessageAgeMs, signal } = given
   await deleteFutureInstants(store)
   // During a deploy, a newer process may have added a member that this one does not know.
   const all = [...members, ...((await readMembership(store))?.members ?? [])]
@@ -71,9 +67,7 @@ export async function prune(
       ...(signal && { signal }),
     })
   }
-  const conflicts = await deleteOlder(store, 'replica_conflict', conflictRetentionMs, signal)
-  const acks = await deleteOlder(store, 'replica_ack', ACK_KEPT_MS, signal)
-  return { tombstones, conflicts, acks }
+  return { tombstones }
 }
 
 /**
@@ -97,29 +91,4 @@ async function pruneBatch(tx: Transaction, beforeMs: number): Promise<number> {
   }
   await raiseFloors(tx, pruned)
   return rows.length
-}
-
-async function deleteOlder(
-  store: Store,
-  name: 'replica_conflict' | 'replica_ack',
-  keptMs: number,
-  signal: AbortSignal | undefined,
-): Promise<number> {
-  const { dialect } = store
-  const table = store.table(name)
-  const key = name === 'replica_ack' ? sql`change_id, replica` : sql`id`
-  // Processes that prune concurrently skip each other's rows.
-  const old = sql`select ${key} from ${table} where at_ms < (select ${dialect.nowMs} - ${Math.ceil(keptMs)})
-    order by at_ms limit ${BATCH}${dialect.forUpdate(dialect.skipLocked ? { skipLocked: true } : {})}`
-  let total = 0
-  for (let deleted = BATCH; deleted >= BATCH; total += deleted) {
-    deleted = await store.transaction(
-      (tx) => tx.execute(sql`delete from ${table} where (${key}) in (${old})`),
-      {
-        isolation: 'read-committed',
-        ...(signal && { signal }),
-      },
-    )
-  }
-  return total
 }

@@ -39,8 +39,6 @@ const ReplicationOptions = v.object({
    * older messages cannot create a record. Use the same value at all members. Default: one day.
    */
   maxMessageAgeMs: v.optional(ageMs, 86_400_000),
-  /** How long conflicts are kept. Default: 30 days. */
-  conflictRetentionMs: v.optional(ageMs, 2_592_000_000),
   /** How often old tombstones, conflicts and acknowledgements are deleted. Default 60,000. */
   pruneIntervalMs: v.optional(durationMs(), 60_000),
   /** How many messages are merged concurrently. Default 16. */

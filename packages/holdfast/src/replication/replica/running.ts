@@ -216,9 +216,9 @@ export class RunningReplica implements Background {
   }
 
   #prune(signal: AbortSignal): Promise<unknown> {
-    const { maxMessageAgeMs, conflictRetentionMs } = this.#given
+    const { maxMessageAgeMs } = this.#given
     const { store, options } = this.#replica
-    return prune(store, options, { maxMessageAgeMs, conflictRetentionMs, signal })
+    return prune(store, options, { maxMessageAgeMs, signal })
   }
 }
 

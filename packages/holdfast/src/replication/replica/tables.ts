@@ -1,4 +1,8 @@
+import type { Expiry } from '../../primitives/worker/expiry.ts'
 import type { Ddl } from '../../store/migrations/ddl.ts'
+import { sql } from '../../store/sql/sql.ts'
+
+export const CONFLICT_RETENTION_MS = 30 * 86_400_000
 
 /**
  * The tables of a replica. All times are on this store's clock.
@@ -50,11 +54,28 @@ export const replicaTables: Ddl = ({ table, index }, { bigint, clustered }) => [
   policy text not null,
   sides text not null,
   decision text not null,
-  at_ms ${bigint} not null
+  at_ms ${bigint} not null,
+  retention_ms ${bigint} not null default ${CONFLICT_RETENTION_MS}
 )${clustered}`,
   `create index ${index('replica_conflict_at')} on ${table('replica_conflict')} (at_ms, id)`,
   `create index ${index('replica_conflict_of')} on ${table('replica_conflict')} (collection, at_ms, id)`,
   `create index ${index('replica_conflict_key')} on ${table('replica_conflict')} (record_key, at_ms, id)`,
+  `create index ${index('replica_conflict_expiry')} on ${table('replica_conflict')} ((at_ms + retention_ms))`,
   `create table ${table('replica_ack')} (change_id text not null, replica text not null, at_ms ${bigint} not null, primary key (change_id, replica))${clustered}`,
   `create index ${index('replica_ack_at')} on ${table('replica_ack')} (at_ms)`,
+]
+
+export const replicaExpiries: readonly Expiry[] = [
+  {
+    table: 'replica_conflict',
+    key: 'id',
+    where: (nowMs) => sql`at_ms + retention_ms < ${nowMs}`,
+    order: 'at_ms + retention_ms',
+  },
+  {
+    table: 'replica_ack',
+    key: 'change_id, replica',
+    where: (nowMs) => sql`at_ms < ${nowMs} - 86400000`,
+    order: 'at_ms',
+  },
 ]

@@ -155,7 +155,7 @@ export async function logNewConflict(
   const dots = (state: RecordState): string =>
     JSON.stringify(state.alive.map((dot) => [dot.replica, dot.count]))
   if (before !== undefined && dots(before) === dots(after)) return
-  await logConflict(tx, describeConflict(record, after, collection))
+  await logConflict(tx, describeConflict(record, after, collection), collection.conflictRetentionMs)
 }
 
 /** Returns the writer's context. @throws REPLICA_BEHIND, REPLICA_STALE_CONTEXT, REPLICA_SIBLINGS */

@@ -4,7 +4,7 @@
  * - run-transaction.ts checks before it opens a transaction that may write.
  * - orm/call-in.ts checks in a transaction that is already open, because a second connection may not be free.
  *
- * Each cleanup of a worker checks again, so a running worker also notices an incompatible migration.
+ * A running worker checks again every minute, so that it notices an incompatible migration.
  */
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { sql } from '../sql/sql.ts'

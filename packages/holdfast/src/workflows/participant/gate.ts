@@ -31,9 +31,10 @@ export async function passGate(
   scope: string,
   call: StepCall,
   rows: readonly { readonly phase: StepPhase; readonly result: string | null }[],
+  retentionMs: bigint,
 ): Promise<Set<StepPhase>> {
   const { step } = call
-  const found = await tx.query<{ phase: string }>(gateStatement(tx.store, scope, call, rows))
+  const found = await tx.query<{ phase: string }>(gateStatement(tx.store, scope, call, rows, retentionMs))
   const phases = found.map((row) => row.phase)
   const inserted = new Set(
     rows.map((row) => row.phase).filter((phase) => phases.includes(stepRowKey(step, phase))),
@@ -54,23 +55,25 @@ function gateStatement(
   scope: string,
   { saga, step, epoch }: StepCall,
   rows: readonly { readonly phase: StepPhase; readonly result: string | null }[],
+  retentionMs: bigint,
 ): Sql {
   const records = table('idempotency_record')
   const keyed = rows.map(({ phase, result }) => ({ key: stepRowKey(step, phase), result }))
   const [only] = keyed
   if (keyed.length === 1 && only !== undefined)
-    return sql`insert into ${records} ${COLUMNS} (${scope}, ${saga}, '', ${epoch}, null, ${nowMs}),
-      (${scope}, ${saga}, ${only.key}, ${epoch}, ${only.result}, ${nowMs}) ${ON_CONFLICT}`
+    return sql`insert into ${records} ${COLUMNS} (${scope}, ${saga}, '', ${epoch}, null, ${nowMs}, ${retentionMs}),
+      (${scope}, ${saga}, ${only.key}, ${epoch}, ${only.result}, ${nowMs}, ${retentionMs}) ${ON_CONFLICT}`
   const steps = keyed.map(
-    ({ key, result }) => sql`, (${scope}, ${saga}, ${key}, ${epoch}, ${result}, ${nowMs})`,
+    ({ key, result }) => sql`, (${scope}, ${saga}, ${key}, ${epoch}, ${result}, ${nowMs}, ${retentionMs})`,
   )
-  return sql`insert into ${records} ${COLUMNS} (${scope}, ${saga}, '', ${epoch}, null, ${nowMs})${sql.join(steps, '')} ${ON_CONFLICT}`
+  return sql`insert into ${records} ${COLUMNS} (${scope}, ${saga}, '', ${epoch}, null, ${nowMs}, ${retentionMs})${sql.join(steps, '')} ${ON_CONFLICT}`
 }
 
-const COLUMNS = sql.raw('as present (scope, id, phase, epoch, result, recorded_at_ms) values')
+const COLUMNS = sql.raw('as present (scope, id, phase, epoch, result, recorded_at_ms, retention_ms) values')
 
 const ON_CONFLICT = sql.raw(
   `on conflict (scope, id, phase) do update set epoch = excluded.epoch,
+    retention_ms = case when present.retention_ms < excluded.retention_ms then excluded.retention_ms else present.retention_ms end,
     recorded_at_ms = case when present.recorded_at_ms < excluded.recorded_at_ms - ${REFRESH_MS}
       then excluded.recorded_at_ms else present.recorded_at_ms end
     where present.phase = '' and present.epoch <= excluded.epoch

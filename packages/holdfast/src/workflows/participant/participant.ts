@@ -28,7 +28,6 @@
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { decodeResult } from '../../core/validation/codec.ts'
-import { pruneIdempotencyRecords } from '../../primitives/idempotency/prune.ts'
 import type { BegunTransaction, Store, Transaction, TransactionOptions } from '../../store/store.ts'
 import { type BarrierVerdict, decideStepCall, stepRowsToInsert, verdictFromInserts } from './barrier-rules.ts'
 import { deleteStepRows, findPhaseRows, passGate, stepRowKey } from './gate.ts'
@@ -98,9 +97,15 @@ export interface Participant {
   advance(tx: Transaction, call: StepCall): Promise<void>
 }
 
-/** `name` distinguishes the participants that share a database. */
-export function createParticipant(store: Store, name: string): Participant {
-  const scope = scopeOf(name)
+export const STEP_RETENTION_MS = 30 * 86_400_000
+
+/**
+ * `name` distinguishes the participants that share a database. After `retentionMs`, a duplicate of a call runs
+ * again, and a compensation has no effect.
+ */
+export function createParticipant(store: Store, name: string, retentionMs = STEP_RETENTION_MS): Participant {
+  const scope = `participant/${name}`
+  const keptMs = BigInt(retentionMs)
 
   async function run<Result>(
     tx: Transaction,
@@ -142,7 +147,7 @@ export function createParticipant(store: Store, name: string): Participant {
     call: StepCall,
     rows: readonly { readonly phase: StepPhase; readonly result: string | null }[],
   ): Promise<{ verdict: Exclude<BarrierVerdict, { kind: 'again' }>; inserted: Set<StepPhase> }> {
-    const inserted = await passGate(tx, scope, call, rows)
+    const inserted = await passGate(tx, scope, call, rows, keptMs)
     const early = verdictFromInserts(call.phase, inserted)
     if (early !== undefined && early.kind !== 'again') return { verdict: early, inserted }
     const found = await findPhaseRows(
@@ -199,23 +204,12 @@ export function createParticipant(store: Store, name: string): Participant {
     return { kind: 'repeated', result: verdict.result as Result }
   }
 
-  return { store, run, transaction, advance: async (tx, call) => void (await passGate(tx, scope, call, [])) }
-}
-
-/**
- * Deletes a participant's old rows in batches, and returns their number. Afterwards, a duplicate of such a
- * call runs again, and a compensation has no effect.
- */
-export function pruneParticipant(
-  store: Store,
-  name: string,
-  options: { readonly olderThanMs: number; readonly signal?: AbortSignal },
-): Promise<number> {
-  return pruneIdempotencyRecords(store, { scope: scopeOf(name), ...options })
-}
-
-function scopeOf(name: string): string {
-  return `participant/${name}`
+  return {
+    store,
+    run,
+    transaction,
+    advance: async (tx, call) => void (await passGate(tx, scope, call, [], keptMs)),
+  }
 }
 
 /** `signal` is a getter, because creating an AbortSignal is expensive and most steps do not use it. */

@@ -26,6 +26,7 @@ export interface AnySaga {
 }
 
 export interface ResolvedSagaOptions {
+  readonly retentionMs?: number | undefined
   readonly timeoutMs?: number | undefined
   readonly schema?: StandardSchemaV1<unknown, unknown> | undefined
   readonly concurrency?: number | undefined

@@ -20,6 +20,7 @@ import {
   type NewSaga,
   newIncarnation,
   SAGA_PARTITIONS,
+  SAGA_RETENTION_MS,
   type SagaRow,
 } from './journal/rows.ts'
 import { insertSaga } from './journal/start-statements.ts'
@@ -62,6 +63,8 @@ function newSaga(
     inputHash: hashValue(input),
     input,
     continues: null,
+    retentionMs: saga.options.retentionMs ?? SAGA_RETENTION_MS,
+    key: key ?? null,
     context: about.context,
   }
 }

@@ -252,6 +252,7 @@ class TwoPhaseAttempt {
       notAfterMs: this.#notAfterMs,
       databases: Object.fromEntries(this.#databases),
       decidedBy: this.#context.options.owner,
+      retentionMs: this.#context.options.retentionMs,
     }
   }
 

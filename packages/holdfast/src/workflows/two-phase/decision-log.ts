@@ -1,5 +1,6 @@
 /** The SQL statements of the decision log. coordinator.ts explains the protocol. */
 import { isHoldfastError } from '../../core/errors/errors.ts'
+import { FOREVER_MS } from '../../core/validation/option-schemas.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { newLogId } from './gid.ts'
@@ -39,6 +40,7 @@ interface NewDecision {
   readonly log: string
   readonly databases: DecisionRow['databases']
   readonly decidedBy: string
+  readonly retentionMs: number
 }
 
 export async function findLogId(store: Store, name: string): Promise<string | undefined> {
@@ -69,7 +71,17 @@ export async function ensureLogId(store: Store, name: string): Promise<{ id: str
   )
 }
 
-const COLUMNS = ['id', 'log', 'decision', 'participants', 'decided_by', 'begun_at_ms', 'decided_at_ms', 'xid']
+const COLUMNS = [
+  'id',
+  'log',
+  'decision',
+  'participants',
+  'decided_by',
+  'begun_at_ms',
+  'decided_at_ms',
+  'xid',
+  'retention_ms',
+]
 
 /**
  * Returns a SELECT that produces the decision's row. The SELECT also forces a durable commit, because
@@ -77,7 +89,7 @@ const COLUMNS = ['id', 'log', 'decision', 'participants', 'decided_by', 'begun_a
  */
 function decisionRow(store: Store, decision: Decision, row: NewDecision, begunAtMs: Sql, atMs: Sql): Sql {
   const { id, log, databases, decidedBy } = row
-  return sql`select ${id}, ${log}, ${decision}, ${JSON.stringify(databases)}, ${decidedBy}, ${begunAtMs}, ${atMs}, ${store.dialect.xid}
+  return sql`select ${id}, ${log}, ${decision}, ${JSON.stringify(databases)}, ${decidedBy}, ${begunAtMs}, ${atMs}, ${store.dialect.xid}, ${BigInt(Math.ceil(Math.min(row.retentionMs, FOREVER_MS)))}
     from (select ${store.dialect.forceDurableCommit} as durable) as setting where coalesce(setting.durable, 'on') <> ''`
 }
 
@@ -330,6 +342,22 @@ export async function readOldest(
   }
 }
 
+/** Returns when the oldest finished commit began that has not expired, but at most `untilMs`. */
+export async function readFirstKept(
+  store: Store,
+  log: string,
+  untilMs: number,
+  limits: LogRequestLimits,
+): Promise<number> {
+  const [row] = await readUrgently<{ begun_at_ms: Time }>(
+    store,
+    sql`select begun_at_ms from ${store.table('two_phase')} where ${isFinished(log, 'commit')} and begun_at_ms < ${untilMs}
+      and begun_at_ms + retention_ms > (select ${store.dialect.nowMs}) order by begun_at_ms limit 1`,
+    limits,
+  )
+  return Number(row?.begun_at_ms ?? untilMs)
+}
+
 /** Deletes the finished commits that began before `beforeMs`, and records that time with them. */
 export async function deleteCommits(
   store: Store,
@@ -347,17 +375,17 @@ export async function deleteCommits(
 }
 
 /**
- * Deletes finished abort decisions older than `retentionMs`. This is safe, because the deadline for inserting
+ * Deletes expired abort decisions older than `minAgeMs`. This is safe, because the deadline for inserting
  * a commit decision has passed by then.
  */
 export async function deleteAborts(
   store: Store,
   log: string,
-  retentionMs: number,
+  minAgeMs: number,
   limits: LogRequestLimits,
 ): Promise<void> {
   const statement = sql`delete from ${store.table('two_phase')} where ${isFinished(log, 'abort')}
-    and begun_at_ms < (select ${store.dialect.nowMs} - ${Math.floor(retentionMs)})`
+    and begun_at_ms < (select ${store.dialect.nowMs} - ${minAgeMs}) and begun_at_ms + retention_ms < ${store.dialect.nowMs}`
   await store.transaction((tx) => tx.execute(statement), definedLimits(limits))
 }
 

@@ -1,7 +1,13 @@
 /** Deletes old decisions and receipts. Nothing is deleted before it was compared once more (verify.ts). */
 import type { Store } from '../../store/store.ts'
-import { deleteAborts, deleteCommits, type LogRequestLimits, readOldest } from './decision-log.ts'
-import type { ResolvedTwoPhase } from './options.ts'
+import {
+  deleteAborts,
+  deleteCommits,
+  type LogRequestLimits,
+  readFirstKept,
+  readOldest,
+} from './decision-log.ts'
+import { RETENTION_MS } from './options.ts'
 import { pruneReceipts } from './receipts.ts'
 import { verifyFinished, type Witness } from './verify.ts'
 
@@ -13,18 +19,17 @@ const MIN_ABORT_RETENTION_MS = 7 * 86_400_000
 
 /** `witnesses` must cover all participants. `keepFromMs` protects the decisions of prepared branches. */
 export async function prune(
-  context: LogRequestLimits & { logStore: Store; logId: string; options: ResolvedTwoPhase },
+  context: LogRequestLimits & { logStore: Store; logId: string },
   witnesses: readonly Witness[],
   keepFromMs: number,
 ): Promise<void> {
-  const { logStore, logId, options } = context
-  await deleteAborts(logStore, logId, Math.max(options.retentionMs, MIN_ABORT_RETENTION_MS), context)
+  const { logStore, logId } = context
+  await deleteAborts(logStore, logId, MIN_ABORT_RETENTION_MS, context)
   for (;;) {
     const { nowMs, finishedMs, openMs } = await readOldest(logStore, logId, context)
     // An open decision still needs its receipts.
-    const beforeMs = Math.floor(
-      Math.min(nowMs - options.retentionMs, keepFromMs, openMs, finishedMs + STEP_MS),
-    )
+    const untilMs = Math.floor(Math.min(nowMs - RETENTION_MS, keepFromMs, openMs, finishedMs + STEP_MS))
+    const beforeMs = finishedMs < untilMs ? await readFirstKept(logStore, logId, untilMs, context) : untilMs
     if (finishedMs >= beforeMs) return
     for (const witness of witnesses) await verifyFinished(witness, beforeMs)
     for (const witness of witnesses) await pruneReceipts(witness, beforeMs, context)

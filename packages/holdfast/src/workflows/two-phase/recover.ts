@@ -246,7 +246,11 @@ class RecoveryPass {
         own.map(({ participant }) => [participant, databaseOf(participant)]),
       )
       try {
-        made = await decideAbort(logStore, { id, log, databases, decidedBy: options.owner }, this.#context)
+        made = await decideAbort(
+          logStore,
+          { id, log, databases, decidedBy: options.owner, retentionMs: options.retentionMs },
+          this.#context,
+        )
         await failpoint('two-phase.recover.decided')
       } catch (error) {
         // The insert can time out if a paused coordinator has inserted a decision but not committed it. A

@@ -52,8 +52,8 @@ export interface PreparedBranches {
 const PRUNE_EVERY_MS = 60_000
 
 /**
- * Returns a coordinator for an operator's tool. It never prunes, because the tool knows neither all
- * participants nor the application's `retentionMs`.
+ * Returns a coordinator for an operator's tool. It never prunes, because the tool may not know all
+ * participants.
  */
 export function operatorsTwoPhase(
   store: Store,

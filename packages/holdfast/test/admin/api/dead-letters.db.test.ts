@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { cleanUp } from '../../../src/admin/tables/cleanup.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { holdfast } from '../../cli/run.ts'
 import { adminOf } from '../on-store.ts'
@@ -163,6 +164,7 @@ describe.each(storeKinds)('operations on dead letters on %s', (kind) => {
       }),
     ).toEqual(['failed'])
     await store.execute('update holdfast_audit set at_ms = 1')
+    await cleanUp(store, new AbortController().signal)
     await holdfast(['dead-letters', 'purge', '--all', '--store', kind === 'sqlite' ? `sqlite:${at}` : at], {
       USER: 'bob',
     })

@@ -126,8 +126,8 @@ it('refuses bad definitions and lists', () => {
       'retry must be an object, got null',
       () => orders.consumer('c', { placed() {} }, { retry: null as never }),
     ],
-    ['inbox.retentionMs must be', () => hf.worker([], { inbox: { retentionMs: -1 } })],
-    ['retentionMs must be', () => hf.worker([], { queue: { retentionMs: -1 } })],
+    ['retentionMs must be', () => orders.consumer('c', { placed() {} }, { retentionMs: -1 })],
+    ['unknown option "queue.retentionMs"', () => hf.worker([], { queue: { retentionMs: 1 } as never })],
     ['unknown option "relay.autostart"', () => hf.worker([], { relay: { autostart: true } as never })],
     ['broker must be a function', () => openShop('sqlite:never-opened.db', { broker: {} as never })],
   ]

@@ -87,7 +87,7 @@ describe.each(storeKinds)('a worker on %s', (kind) => {
       await orders.publish(tx, 'placed', { id: 'a', n: 2 }, { delayMs: 60_000 })
     })
     await hf.worker([billing(orders)]).drain()
-    await hf.worker([billing(orders)], { queue: { retentionMs: DAY_MS } }).drain()
+    await hf.worker([billing(orders)], { queue: { maxPollIntervalMs: 100 } }).drain()
     const next = openShop(url, { broker: () => databaseBroker(hf) })
     await advance(next.hf.worker([billing(next.orders)]), 60_000)
     expect(await effects()).toEqual(['1', '2'])

@@ -20,14 +20,23 @@ const forget = (hf: Holdfast<OwnTransaction>, kind: string) =>
 describe.each(storeKinds)('compensation on %s', (kind) => {
   it('reaches completed children and grandchildren, also after their retention', async () => {
     const { hf, effects } = await freshShop(kind)
-    const fee = hf.saga('fee', (s) => charge(s, 'fee'))
-    const payment = hf.saga('payment', (s) => charge(s, 'card').then(() => s.child('fee', fee, undefined)))
-    const order = hf.saga('order', async (s) => {
-      await s.child('pay', payment, undefined)
-      await s.sleep('wait for stock', 3_600_000)
-      throw new Error('sold out')
-    })
-    const worker = hf.worker([order, payment, fee], { sagas: { retentionMs: 600_000 } })
+    const brief = { retentionMs: 600_000 }
+    const fee = hf.saga('fee', (s) => charge(s, 'fee'), brief)
+    const payment = hf.saga(
+      'payment',
+      (s) => charge(s, 'card').then(() => s.child('fee', fee, undefined)),
+      brief,
+    )
+    const order = hf.saga(
+      'order',
+      async (s) => {
+        await s.child('pay', payment, undefined)
+        await s.sleep('wait for stock', 3_600_000)
+        throw new Error('sold out')
+      },
+      brief,
+    )
+    const worker = hf.worker([order, payment, fee])
     const handle = await order.start(hf, undefined, { id: 'a' })
     await advance(worker, 1_800_000)
     await advance(worker, 1_800_000)

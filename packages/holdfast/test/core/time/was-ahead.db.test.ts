@@ -77,14 +77,14 @@ describe.each(storeKinds)('after a clock was ahead, on %s', (kind) => {
         topic: 't',
         key: 'k',
         payload: '1',
-        headers: {},
+        headers: { 'holdfast-retention': `${HOUR_MS},${HOUR_MS}` },
         publishedAtMs: 1,
       })),
       { signal },
     )
     await misdate('queue_message', 'appended_at_ms', "message_id in ('a', 'c')")
     await store.execute("update holdfast_queue_message set appended_at_ms = 1 where message_id = 'b'")
-    for (let i = 0; i < 2; i++) await sweep(store, { retentionMs: HOUR_MS, maxRetentionMs: HOUR_MS }, signal)
+    for (let i = 0; i < 2; i++) await sweep(store, signal)
     expect(await store.read('select message_id as id from holdfast_queue_message order by 1')).toEqual([
       { id: 'c' },
       { id: 'd' },

@@ -7,6 +7,7 @@ import { until } from '../../../../../test/support/wait.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import type { Delivery, Message } from '../../../src/messaging/broker/broker.ts'
 import type { StoreQueueOptions } from '../../../src/messaging/queue/store-queue.ts'
+import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { queueDatabases } from './store-queue-databases.ts'
 import { migrateQueue, openStore } from './store-queue-stores.ts'
@@ -152,7 +153,9 @@ describe.each(Object.entries(queueDatabases))('store queue on %s after a restore
     await until(async () => (await publisher.stats()).groups[0]?.backlog === 0)
     await subscription.close()
     let fresh: string[] = []
-    const sweeper = open({ retentionMs: 0 }, (store) => {
+    const sweeper = open({}, (store) => {
+      // A day later, all messages have expired.
+      Object.assign(store, { dialect: { ...store.dialect, nowMs: sql`(${store.dialect.nowMs} + 86400000)` } })
       const transaction = store.transaction.bind(store)
       store.transaction = async (work, options) => {
         if (!options?.readOnly) {

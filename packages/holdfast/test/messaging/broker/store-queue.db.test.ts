@@ -123,9 +123,12 @@ describe.each(Object.entries(queueDatabases))('store queue on %s', (kind, make) 
   })
 
   it('deletes acknowledged messages after retentionMs, and all messages after maxRetentionMs', async () => {
-    const queue = open({ partitions: 1, retentionMs: 60_000, maxRetentionMs: 120_000 })
+    const queue = open({ partitions: 1 })
     await queue.publish(
-      Array.from({ length: 10 }, (_, i) => message(String(i))),
+      Array.from({ length: 10 }, (_, i) => ({
+        ...message(String(i)),
+        headers: { 'holdfast-retention': '60000,120000' },
+      })),
       { signal },
     )
     await queue.declare({ topic: 't', group: 'slow' })
@@ -161,7 +164,7 @@ describe.each(Object.entries(queueDatabases))('store queue on %s', (kind, make) 
   })
 
   it('keeps all messages of a topic without groups', async () => {
-    const queue = open({ retentionMs: 0 })
+    const queue = open()
     await queue.publish([message('1'), message('2')], { signal })
     await age(1e9)
     expect(await queue.sweep()).toEqual({ removed: 0 })

@@ -35,7 +35,7 @@ const { kind, route, at, run, without } = given
 const MAX_ROUNDS = 20
 const retry = { initialDelayMs: 2, maxDelayMs: 20, maxAttempts: 4 }
 // The intervals are short, so that even a short round prunes messages and stores acknowledgments.
-const queue = { partitions: 2, retentionMs: 0, ackIntervalMs: 2, maxPollIntervalMs: 10, sweepIntervalMs: 20 }
+const queue = { partitions: 2, ackIntervalMs: 2, maxPollIntervalMs: 10, sweepIntervalMs: 20 }
 
 const databases = new Map<Database, Holdfast<OwnTransaction>>()
 const shared = route === 'broker' ? await open('broker') : undefined
@@ -45,8 +45,8 @@ const pay = shared ? await open('pay', () => weakened(refusingOnce(databaseBroke
 const Order = v.object({ id: v.string(), customer: v.string() })
 type Order = v.InferOutput<typeof Order>
 const key = (order: Order) => order.customer
-const ordersOf = (hf: typeof shop) => hf.topic('orders', { events: { placed: Order }, key })
-const paymentsOf = (hf: typeof shop) => hf.topic('payments', { events: { paid: Order }, key })
+const ordersOf = (hf: typeof shop) => hf.topic('orders', { events: { placed: Order }, key, retentionMs: 0 })
+const paymentsOf = (hf: typeof shop) => hf.topic('payments', { events: { paid: Order }, key, retentionMs: 0 })
 const [orders, payments] = [ordersOf(shop), paymentsOf(pay)]
 
 const tuning = { retry, deadLetterPollIntervalMs: 10 }

@@ -332,24 +332,6 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     await until(() => second.stats().partitions === 4)
   })
 
-  it('prunes idempotency records that are older than retentionMs', async () => {
-    await using opened = await open()
-    const { store } = opened
-    await using broker = memoryBroker({ partitions: 1 })
-    await using consumer = startConsumer(store, {
-      retentionMs: 1,
-      broker,
-      ...ledger,
-      handler: async () => {},
-    })
-    await send(
-      broker,
-      numbered(5, () => null),
-    )
-    await until(() => consumer.stats().handled === 5)
-    await until(async () => (await store.query('select 1 from holdfast_idempotency_record')).length === 0)
-  })
-
   it('receives messages from an outbox through a store queue', async () => {
     await using opened = await open()
     const { store } = opened

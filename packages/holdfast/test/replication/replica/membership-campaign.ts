@@ -87,7 +87,7 @@ export async function runMembershipCampaign({ seed, operations }: { seed: number
       else if (choice < 0.8) await pullFrom(other, site)
       else if (choice < 0.96) {
         // No messages are in flight, so a tombstone can go as soon as all members have pulled it.
-        const ages = { maxMessageAgeMs: -PRUNE_MARGIN_MS, conflictRetentionMs: 0 }
+        const ages = { maxMessageAgeMs: -PRUNE_MARGIN_MS }
         counts.pruned += (await prune(site.store, optionsOf(site), ages)).tombstones
       } else if (sites.length < 4) await join()
       else await lose(site)

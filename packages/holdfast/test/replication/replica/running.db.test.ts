@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { startReplication } from '../../../../../test/support/on-store.ts'
 import type { StoreKind } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { cleanUp } from '../../../src/admin/tables/cleanup.ts'
 import { memoryBroker } from '../../../src/api/testing/index.ts'
 import { decodeContext, encodeContext } from '../../../src/replication/replica/context.ts'
 import { PRUNE_MARGIN_MS, pruneBefore } from '../../../src/replication/replica/prune.ts'
@@ -127,15 +128,11 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
 
   it('prunes more old confirmations than one batch holds', async () => {
     await using berlin = await openSite('berlin', kind)
-    await using paris = await openSite('paris', kind)
     const rows = Array.from({ length: 1_200 }, (_, i) => `('c${i}', 'paris', 1)`)
     await berlin.store.execute(
       `insert into holdfast_replica_ack values ${rows}, ('c0', 'oslo', ${Date.now()})`,
     )
-    await using _running = startReplication(berlin.replica, {
-      peers: links(paris),
-      pruneIntervalMs: 2_000_000,
-    })
+    while (await cleanUp(berlin.store, new AbortController().signal));
     await expect
       .poll(() => berlin.store.read('select replica from holdfast_replica_ack'))
       .toEqual([{ replica: 'oslo' }])

@@ -2,16 +2,13 @@
 
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import type { StoreAt } from '../../../../../test/support/store-at.ts'
+import { cleanUp } from '../../../src/admin/tables/cleanup.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { checkStepCall } from '../../../src/workflows/participant/call-options.ts'
-import {
-  createParticipant,
-  type Participant,
-  pruneParticipant,
-} from '../../../src/workflows/participant/participant.ts'
+import { createParticipant, type Participant } from '../../../src/workflows/participant/participant.ts'
 import type { StepCall } from '../../../src/workflows/participant/step.ts'
 import { applied, apply, stores } from '../../messaging/inbox/stores.ts'
 
@@ -281,25 +278,32 @@ describe.each(stores)('on $name', ({ open }) => {
     }
   })
 
+  async function prune(): Promise<number> {
+    const count = async () => (await opened.store.read('select 1 from holdfast_idempotency_record')).length
+    const before = await count()
+    await cleanUp(opened.store, new AbortController().signal)
+    return before - (await count())
+  }
+
   it('prunes a step only after retentionMs', async () => {
     const { store } = opened
-    const p = createParticipant(store, 'default')
+    const p = createParticipant(store, 'default', 60_000)
     await step(p, call('do'))
-    expect(await pruneParticipant(store, 'default', { olderThanMs: 60_000 })).toBe(0)
+    expect(await prune()).toBe(0)
     await store.execute(sql`update holdfast_idempotency_record set recorded_at_ms = recorded_at_ms - 61000`)
-    expect(await pruneParticipant(store, 'default', { olderThanMs: 60_000 })).toBe(2)
+    expect(await prune()).toBe(2)
     expect(await step(p, call('do'))).toMatchObject({ kind: 'done' })
   })
 
   it('keeps the gate row of an active saga when it prunes old steps', async () => {
     const { store } = opened
-    const p = createParticipant(store, 'default')
+    const p = createParticipant(store, 'default', 86_400_000)
     await step(p, call('do', { epoch: 5n }))
     await store.execute(
       sql`update holdfast_idempotency_record set recorded_at_ms = recorded_at_ms - 90000000`,
     )
     await step(p, call('do', { step: 'b', epoch: 5n }))
-    expect(await pruneParticipant(store, 'default', { olderThanMs: 86_400_000 })).toBe(1)
+    expect(await prune()).toBe(1)
     await expect(step(p, call('do', { step: 'c', epoch: 4n }))).rejects.toMatchObject({ code: 'STALE_EPOCH' })
   })
 })

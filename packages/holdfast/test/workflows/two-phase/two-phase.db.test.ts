@@ -409,6 +409,7 @@ const newDecision = (id: string) => ({
   id,
   log: 'l',
   databases: {},
+  retentionMs: 3_600_000,
   begunAtMs: Date.now(),
   decidedBy: 'me',
   notAfterMs: Date.now() + 60_000,

@@ -9,6 +9,7 @@
 
 import { randomUUID } from 'node:crypto'
 import { isHoldfastError } from '../../../core/errors/errors.ts'
+import type { Expiry } from '../../../primitives/worker/expiry.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import { encodeSagaValue } from '../../../workflows/saga/journal/value.ts'
@@ -20,7 +21,6 @@ import { type PageRequest, type PositionedRow, readPage } from '../paging/scan.t
 export const PLAN_MS = 3_600_000
 const KEPT_MS = 90 * 86_400_000
 const RESULTS_MAX = 100
-const PRUNED_MAX = 100
 const FILTER_SHOWN_MAX = 4_000
 const NONE: Totals = { done: 0, skipped: 0, failed: 0, unknown: 0 }
 
@@ -32,7 +32,7 @@ export interface NewEntry {
   readonly value?: unknown
 }
 
-/** Creates an entry and returns its id. Also prunes old entries, so that no background job is needed. */
+/** Creates an entry and returns its id. */
 export async function openEntry(
   store: Store,
   { actor, action, filter, value }: NewEntry,
@@ -43,18 +43,17 @@ export async function openEntry(
     sql`insert into ${store.table('audit')} (id, at_ms, actor, action_name, target, state, totals, results, selection, sent)
       values (${id}, ${store.dialect.nowMs}, ${actor}, ${action}, ${JSON.stringify(filter)}, 'planned', ${JSON.stringify(NONE)}, '[]', ${selection}, ${value === undefined ? null : encodeSagaValue('the value', value)})`,
   )
-  await pruneAudit(store)
   return id
 }
 
-async function pruneAudit({ table, dialect, execute }: Store): Promise<void> {
-  const now = sql`(select ${dialect.nowMs})`
-  await execute(
-    sql`delete from ${table('audit')} where id in (select id from ${table('audit')}
-      where (state = 'planned' and at_ms < ${now} - ${PLAN_MS}) or (state in ('running', 'done') and at_ms < ${now} - ${KEPT_MS})
-      limit ${PRUNED_MAX}${dialect.forUpdate({ skipLocked: dialect.skipLocked })})`,
-  )
-}
+export const auditExpiries = Object.entries({ planned: PLAN_MS, running: KEPT_MS, done: KEPT_MS }).map(
+  ([state, keptMs]): Expiry => ({
+    table: 'audit',
+    key: 'id',
+    where: (nowMs) => sql`state = ${state} and at_ms < ${nowMs} - ${keptMs}`,
+    order: 'at_ms',
+  }),
+)
 
 /** Records the outcome `unknown` for items that are about to be changed. */
 export async function recordStart(store: Store, id: string, items: readonly string[]): Promise<void> {

@@ -35,6 +35,11 @@ export interface HttpStep<Input = unknown, Tx = BegunTransaction, Result = unkno
   readonly cancel?: StepHandler<unknown, Tx, unknown, Stored<NoInfer<Result>>>
   /** The maximum size of a request body. Default 1,000,000. */
   readonly maxPayloadBytes?: number
+  /**
+   * How long a call is remembered. After that, a duplicate runs again and a compensation has no effect. Set it
+   * above the duration of the longest saga that calls this step. Default: 30 days.
+   */
+  readonly retentionMs?: number
   /** The time limit for the transaction. Default 10,000. */
   readonly timeoutMs?: number
 }

@@ -68,7 +68,7 @@ async function replay(
       store,
       journal: new Journal(store, () => false, { maxInFlight: 1, maxBatch: 1, log: silentLog }),
       guard: { partition: row.partition, owner: '', epoch: 0n },
-      barriers: new Barriers(),
+      barriers: new Barriers([]),
       log: silentLog,
       parkDelayMs: 0,
       abandonTimeoutMs: 0,

@@ -48,7 +48,7 @@ export function callTransaction(
             async (tx, context) =>
               options.compensate?.(applicationTx(tx), laterContext(context, undefined, result))
     if (store !== run.env.store) {
-      const barrier = run.env.barriers.of(store)
+      const barrier = run.env.barriers.of(store, run.row.name)
       return perform(branch, call, {
         ...common,
         attempt: (context) => throughBarrier(barrier, { phase: 'do' }, context, () => work),

@@ -40,7 +40,7 @@ export function callTwoPhase(
     )
     const { engine: twoPhase, select } = coordinator[INTERNALS]
     const { stores, named } = select(only)
-    const barrier = branch.run.env.barriers.of(twoPhase.decisionStore)
+    const barrier = branch.run.env.barriers.of(twoPhase.decisionStore, branch.run.row.name)
     const run = async (
       phase: AttemptPhase,
       context: AttemptContext,

@@ -16,7 +16,7 @@ const TYPES: Readonly<Record<string, InsertColumn['type']>> = Object.fromEntries
   ].map((name) => [name, 'integer']),
   ...['incarnation', 'parent_incarnation', 'held_epoch', 'guard_epoch'].map((name) => [name, 'bigint']),
   ...['after_ms', 'timeout_ms', 'started_at_ms', 'due_at_ms', 'ended_at_ms'].map((name) => [name, 'bigint']),
-  ...['began_at_ms', 'settled_at_ms', 'finished_at_ms'].map((name) => [name, 'bigint']),
+  ...['began_at_ms', 'settled_at_ms', 'finished_at_ms', 'retention_ms'].map((name) => [name, 'bigint']),
 ])
 
 export const columns = (names: string): readonly InsertColumn[] =>

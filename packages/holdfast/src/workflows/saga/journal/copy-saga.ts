@@ -10,7 +10,7 @@ import { SAGA_COLUMNS, type StoredSaga, toSagaRow } from './saga-columns.ts'
 import { IS_APPLICATION_SIGNAL } from './signals.ts'
 import { insertSagas } from './start-statements.ts'
 
-export interface Found extends SagaRow {
+export interface Found extends SagaRow, Pick<NewSaga, 'retentionMs' | 'key'> {
   readonly reason: string | null
   readonly inputHash: string | null
   readonly hasEnded: boolean
@@ -121,14 +121,18 @@ async function adoptChildren(
 export async function findSagaRow(tx: Transaction, id: string): Promise<Found | undefined> {
   const { table, dialect } = tx.store
   const [row] = await tx.query<
-    StoredSaga & { reason: string | null; input_hash: string | null; ended_at_ms: unknown; cause: unknown }
+    StoredSaga &
+      Record<'reason' | 'input_hash' | 'saga_key', string | null> &
+      Record<'ended_at_ms' | 'cause' | 'retention_ms', unknown>
   >(
-    sql`select ${SAGA_COLUMNS}, reason, input_hash, ended_at_ms, cause from ${table('saga')} where id = ${id}${dialect.forUpdate()}`,
+    sql`select ${SAGA_COLUMNS}, reason, input_hash, ended_at_ms, cause, retention_ms, saga_key from ${table('saga')} where id = ${id}${dialect.forUpdate()}`,
   )
   if (row === undefined) return undefined
   return {
     ...toSagaRow(row),
     reason: row.reason,
+    retentionMs: Number(row.retention_ms),
+    key: row.saga_key,
     inputHash: row.input_hash,
     hasEnded: row.ended_at_ms !== null,
     hasGivenUp: row.cause !== null,

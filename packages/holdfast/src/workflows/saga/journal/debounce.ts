@@ -40,7 +40,7 @@ function upsert(store: Store, saga: NewSaga, { key, timeoutMs }: Debounce): Sql 
   return sql`insert into ${store.table('saga')} as s (${START_NAMES}, debounce_key) select n.*, ${key} from (${start}) as n where 1 = 1
     on conflict (name, debounce_key, nullif(begun, 1)) where debounce_key is not null and ended_at_ms is null
     do update set input = excluded.input, input_hash = excluded.input_hash, context = excluded.context,
-      priority = excluded.priority, flow_key = excluded.flow_key, due_at_ms = ${due},
+      priority = excluded.priority, flow_key = excluded.flow_key, saga_key = excluded.saga_key, due_at_ms = ${due},
       deadline_at_ms = ${due} + excluded.deadline_at_ms - excluded.due_at_ms
     where not ${isCancelRequested(store)} returning id`
 }

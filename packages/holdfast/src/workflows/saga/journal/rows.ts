@@ -4,6 +4,8 @@ import { createHash, randomInt } from 'node:crypto'
 /** Participants accept 400 characters. This limit leaves room for the suffix that `sagaIdentity` adds. */
 export const SAGA_ID_LENGTH_MAX = 380
 
+export const SAGA_RETENTION_MS = 30 * 86_400_000
+
 /** The number of partitions per saga definition. Each partition is held by one runner at a time. */
 export const SAGA_PARTITIONS = 16
 
@@ -160,6 +162,8 @@ export interface NewSaga {
   readonly input: string | null
   readonly continues: string | null
   readonly context: string | null
+  readonly retentionMs: number
+  readonly key: string | null
   /** Set if the start replaces the waiting saga of this key. See debounce.ts. */
   readonly debounce?: { readonly key: string; readonly timeoutMs: number | undefined }
 }

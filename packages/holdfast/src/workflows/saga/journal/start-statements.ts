@@ -6,7 +6,7 @@ import { columns, rowsOf } from './columns.ts'
 import type { NewSaga } from './rows.ts'
 
 export const START = columns(
-  'id incarnation name partition_name held_epoch priority started_at_ms after_ms timeout_ms parent_id parent_incarnation flow_key input_hash input continues context',
+  'id incarnation name partition_name held_epoch priority started_at_ms after_ms timeout_ms parent_id parent_incarnation flow_key input_hash input continues context retention_ms saga_key',
 )
 
 export function startValues(saga: NewSaga): SqlValue[] {
@@ -27,11 +27,13 @@ export function startValues(saga: NewSaga): SqlValue[] {
     saga.input,
     saga.continues,
     saga.context,
+    saga.retentionMs,
+    saga.key,
   ]
 }
 
 export const START_NAMES = sql.raw(
-  'id, incarnation, name, partition_name, state, held_epoch, begun, priority, started_at_ms, due_at_ms, deadline_at_ms, parent_id, parent_incarnation, flow_key, input_hash, input, continues, context',
+  'id, incarnation, name, partition_name, state, held_epoch, begun, priority, started_at_ms, due_at_ms, deadline_at_ms, parent_id, parent_incarnation, flow_key, input_hash, input, continues, context, retention_ms, saga_key',
 )
 
 /** Selects the rows of new sagas. The start time defaults to the current time on the store's clock. */
@@ -39,7 +41,7 @@ export function selectStarts({ dialect: { nowMs } }: Store, from: Sql): Sql {
   const startedAtMs = sql`coalesce(g.started_at_ms, ${nowMs})`
   return sql`select g.id, g.incarnation, g.name, g.partition_name, 'running', g.held_epoch,
     case when g.held_epoch is null then 0 else 1 end, g.priority, ${startedAtMs}, ${startedAtMs} + g.after_ms,
-    ${startedAtMs} + g.after_ms + g.timeout_ms, g.parent_id, g.parent_incarnation, g.flow_key, g.input_hash, g.input, g.continues, g.context
+    ${startedAtMs} + g.after_ms + g.timeout_ms, g.parent_id, g.parent_incarnation, g.flow_key, g.input_hash, g.input, g.continues, g.context, g.retention_ms, g.saga_key
     from ${from} where 1 = 1`
 }
 

@@ -1,6 +1,7 @@
 import { GROUP_LENGTH } from '../../../core/error-record.ts'
 import type { Ddl } from '../../../store/migrations/ddl.ts'
 import { sql } from '../../../store/sql/sql.ts'
+import { SAGA_RETENTION_MS } from './rows.ts'
 
 const AUTO_INCREMENT = {
   postgres: 'bigint generated always as identity primary key',
@@ -14,7 +15,8 @@ const AUTO_INCREMENT = {
  * - `cancel`: 1 if that event was a cancellation, which bypasses limits.
  * - `held_epoch`: the lease epoch of the runner that has the saga in memory, or null.
  * - `context`: the value that the application's `context.capture` returned at the start, as JSON.
- * - `flow_key`: the saga's key if its definition has limits. Otherwise null.
+ * - `kept_ms`: how long the cleanup has extended `retention_ms`, because an ancestor had not ended.
+ * - `flow_key`: the `saga_key` if its definition has limits. Otherwise null.
  * - `debounce_key`: set if the definition has `debounce`. See debounce.ts, also for the index `saga_debounce`.
  * - `urgency`: among due sagas, the highest value is loaded first. The index `saga_poll` has a condition on
  *   it that is always true, so that the planner does not prefer that index to `saga_urgency`.
@@ -39,11 +41,14 @@ export const sagaTables: Ddl = ({ table, index }, { dialect, bigint, clustered, 
   started_at_ms ${bigint} not null,
   deadline_at_ms ${bigint},
   parent_incarnation ${bigint},
+  retention_ms ${bigint} not null default ${SAGA_RETENTION_MS},
+  kept_ms ${bigint} not null default 0,
   priority integer not null default 0,
   id text primary key,
   name text not null,
   partition_name text not null,
   parent_id text,
+  saga_key text,
   flow_key text,
   debounce_key text,
   input_hash text,
@@ -88,6 +93,7 @@ export const sagaTables: Ddl = ({ table, index }, { dialect, bigint, clustered, 
   `create index ${index('saga_cause')} on ${table('saga')} (name, cause, started_at_ms, id) where cause is not null`,
   `create index ${index('saga_status')} on ${table('saga')} (status, name, started_at_ms, id) where status is not null`,
   `create index ${index('saga_ended')} on ${table('saga')} (ended_at_ms) where ended_at_ms is not null`,
+  `create index ${index('saga_expiry')} on ${table('saga')} ((${SAGA_EXPIRES})) where ${SAGA_EXPIRES} is not null`,
   `create table ${table('saga_call')} (
   incarnation ${bigint} not null,
   began_at_ms ${bigint} not null,
@@ -124,8 +130,11 @@ export const sagaTables: Ddl = ({ table, index }, { dialect, bigint, clustered, 
 )`,
   `create index ${index('saga_signal_unread')} on ${table('saga_signal')} (unread_in, number) where unread_in is not null`,
   `create table ${table('saga_schedule')} (name text primary key, last_tick_ms ${bigint} not null, cron text not null, timezone text not null)${clustered}`,
-  `create table ${table('saga_flow')} (flow_key text primary key, window_at_ms ${bigint} not null, used integer not null)${clustered}`,
+  `create table ${table('saga_flow')} (flow_key text primary key, window_at_ms ${bigint} not null, window_ms ${bigint} not null, used integer not null)${clustered}`,
+  `create index ${index('saga_flow_expiry')} on ${table('saga_flow')} ((window_at_ms + window_ms))`,
 ]
+
+export const SAGA_EXPIRES = 'ended_at_ms + retention_ms + kept_ms'
 
 function waitsFor(...reasons: readonly string[]) {
   const statuses = reasons.flatMap((reason) => [`'running/${reason}'`, `'compensating/${reason}'`])

@@ -1,5 +1,6 @@
 /** The windows of rate limits. `saga_flow` has one row per definition and key. */
 import { CLOCK_TOLERANCE_MS } from '../../../core/time/clock-tolerance.ts'
+import type { Expiry } from '../../../primitives/worker/expiry.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../../store/store.ts'
 import type { ResolvedSagaOptions } from '../definition.ts'
@@ -28,9 +29,9 @@ export async function countBegun(
   )
   const current = isCurrent(tx.store, rate)
   await tx.execute(
-    sql`insert into ${table('saga_flow')} as f (flow_key, window_at_ms, used)
-      select g.flow_key, ${dialect.nowMs}, count(*) from ${rows} where 1 = 1 group by g.flow_key
-      on conflict (flow_key) do update set (window_at_ms, used) = (select
+    sql`insert into ${table('saga_flow')} as f (flow_key, window_at_ms, window_ms, used)
+      select g.flow_key, ${dialect.nowMs}, cast(${Math.ceil(rate.perMs)} as bigint), count(*) from ${rows} where 1 = 1 group by g.flow_key
+      on conflict (flow_key) do update set window_ms = excluded.window_ms, (window_at_ms, used) = (select
         case when is_current then f.window_at_ms else excluded.window_at_ms end,
         case when is_current then f.used else 0 end + excluded.used from (select ${current} as is_current) as w)`,
   )
@@ -39,4 +40,11 @@ export async function countBegun(
 /** A window that begins far in the future was written with a wrong clock, and is ignored. */
 function isCurrent({ dialect }: Store, { perMs }: Rate): Sql {
   return sql`f.window_at_ms - (select ${dialect.nowMs}) between ${1 - Math.ceil(perMs)} and ${CLOCK_TOLERANCE_MS}`
+}
+
+export const windowExpiry: Expiry = {
+  table: 'saga_flow',
+  key: 'flow_key',
+  where: (nowMs) => sql`window_at_ms + window_ms < ${nowMs}`,
+  order: 'window_at_ms + window_ms',
 }

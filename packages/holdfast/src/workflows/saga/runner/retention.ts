@@ -1,42 +1,57 @@
-import type { Life } from '../../../primitives/worker/background.ts'
-import { every } from '../../../primitives/worker/every.ts'
+import { barrierExpiry } from '../../../primitives/idempotency/tables.ts'
+import { deleteExpired, type Expiry } from '../../../primitives/worker/expiry.ts'
+import { replanned } from '../../../store/sql/replanned.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
-import type { BegunTransaction, Store } from '../../../store/store.ts'
+import type { Store, Transaction } from '../../../store/store.ts'
 import type { AnySaga } from '../definition.ts'
-import type { Barriers } from '../execution/barriers.ts'
+import { barrierStoresOf } from '../execution/barriers.ts'
+import { SAGA_EXPIRES } from '../journal/tables.ts'
 
-const EVERY_MS = 60_000
-const BATCH = 1_000
-
-/** The minimum time for which barrier rows are kept. The barrier needs them to reject late attempts. */
-const PARTICIPANT_MS = 30 * 86_400_000
-
-interface SagaRetentionOptions {
-  readonly sagas: readonly AnySaga[]
-  readonly barriers: Barriers
-  readonly keepMs: number
+export const sagaExpiry: Expiry = {
+  table: 'saga',
+  key: 'id',
+  where: (nowMs) => sql`${sql.raw(`${SAGA_EXPIRES} is not null and ${SAGA_EXPIRES}`)} < ${nowMs}`,
+  order: SAGA_EXPIRES,
+  async remove(tx, from) {
+    const rows = await tx.query<EndedSaga & { is_needed: unknown }>(
+      replanned(
+        sql`select id, incarnation, case when ${isDeletableSaga(tx.store, sql`expired`)} then 0 else 1 end as is_needed from ${from}`,
+      ),
+    )
+    await removeSagas(
+      tx,
+      rows.filter((row) => !Number(row.is_needed)),
+    )
+    await postpone(
+      tx,
+      rows.flatMap((row) => (Number(row.is_needed) ? row.id : [])),
+    )
+    return rows.length
+  },
 }
 
-/** Periodically deletes sagas that ended more than `keepMs` ago. Also prunes old barrier rows. */
-export function deleteOldSagas(life: Life, store: Store, options: SagaRetentionOptions): Promise<void> {
-  const { sagas, barriers, keepMs } = options
-  const names = sagas.map(({ name }) => name)
-  return every(life, { name: 'delete old sagas', intervalMs: EVERY_MS, isDelayed: true }, async (signal) => {
-    await purgeEnded(store, { olderThanMs: keepMs, names, signal })
-    await pruneBarriers(store, barriers, { olderThanMs: Math.max(keepMs, PARTICIPANT_MS), signal })
-  })
+/** Keeps sagas for a minute and a tenth of their age. Otherwise each cleanup would read them again. */
+async function postpone(tx: Transaction, ids: readonly string[]): Promise<void> {
+  if (ids.length === 0) return
+  const { table, dialect } = tx.store
+  await tx.execute(
+    sql`update ${table('saga')} set kept_ms = (${dialect.nowMs} - ended_at_ms) * 11 / 10 + 60000 - retention_ms
+      where ${dialect.isOneOf(sql`id`, 'text', ids)}`,
+  )
 }
 
 /**
- * Deletes old barrier rows. Adds the age of the oldest unfinished saga to `olderThanMs`, because unfinished
- * sagas still need their rows. Without its row, a step would not be compensated.
+ * Deletes one batch of expired rows from each barrier of `sagas`, and returns true if a batch was full. Adds the
+ * age of the oldest unfinished saga, because unfinished sagas still need their rows. Without its row, a step
+ * would not be compensated. The workers of the barrier's own database cannot know that age.
  */
 export async function pruneBarriers(
   store: Store,
-  barriers: Barriers,
-  { olderThanMs, signal }: { readonly olderThanMs: number; readonly signal: AbortSignal },
-): Promise<void> {
-  if (barriers.isEmpty) return
+  sagas: readonly AnySaga[],
+  signal?: AbortSignal,
+): Promise<boolean> {
+  const stores = new Set(sagas.flatMap(barrierStoresOf))
+  if (stores.size === 0) return false
   // Walks the index `saga_status`, with one lookup per status and name.
   const next = (column: string, where: Sql) =>
     sql`(select ${sql.ident(column)} from ${store.table('saga')} where status is not null and ${where} order by ${sql.ident(column)} limit 1)`
@@ -47,33 +62,10 @@ export async function pruneBarriers(
         union all select g.status, ${next('name', sql`status = g.status and name > g.name`)} from names as g where g.name is not null)
       select ${store.dialect.nowMs} - min(${next('started_at_ms', sql`status = g.status and name = g.name`)}) as age_ms from names as g`,
   )
-  await barriers.prune({ olderThanMs: olderThanMs + Math.max(0, Number(oldest?.age_ms ?? 0)), signal })
-}
-
-export async function purgeEnded(
-  store: Store,
-  { olderThanMs, names, signal }: { olderThanMs: number; names?: readonly string[]; signal?: AbortSignal },
-): Promise<number> {
-  let removed = 0
-  for (;;) {
-    signal?.throwIfAborted()
-    const count = await store.transaction(
-      async (tx) => {
-        const { dialect } = store
-        const ofNames =
-          names === undefined ? sql`` : sql` and ${dialect.isOneOf(sql.ident('name'), 'text', names)}`
-        const rows = await tx.query<EndedSaga>(
-          sql`select id, incarnation from ${store.table('saga')} as ended where ended_at_ms < (select ${dialect.nowMs} - ${Math.floor(olderThanMs)})
-            and ${isDeletableSaga(store)}${ofNames} order by ended_at_ms limit ${BATCH}`,
-        )
-        await removeSagas(tx, rows)
-        return rows.length
-      },
-      { isolation: 'read-committed', ...(signal && { signal }) },
-    )
-    removed += count
-    if (count < BATCH) return removed
-  }
+  const expiries = sagas.map(({ name }) => barrierExpiry(name, Math.max(0, Number(oldest?.age_ms ?? 0))))
+  return (await Promise.all([...stores].map((other) => deleteExpired(other, expiries, signal)))).includes(
+    true,
+  )
 }
 
 /** An SQL condition that excludes the descendants of unfinished sagas, which may still compensate them. */
@@ -89,7 +81,7 @@ export interface EndedSaga {
   readonly incarnation: unknown
 }
 
-export async function removeSagas(tx: BegunTransaction, sagas: readonly EndedSaga[]): Promise<void> {
+export async function removeSagas(tx: Transaction, sagas: readonly EndedSaga[]): Promise<void> {
   if (sagas.length === 0) return
   const { isOneOf } = tx.store.dialect
   const { table } = tx.store

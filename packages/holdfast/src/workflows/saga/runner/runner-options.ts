@@ -1,12 +1,6 @@
 import * as v from 'valibot'
 import type { Log } from '../../../core/diagnostics/log.ts'
-import {
-  count,
-  durationMs,
-  type EntriesOf,
-  flag,
-  valueThat,
-} from '../../../core/validation/option-schemas.ts'
+import { count, durationMs, type EntriesOf, flag } from '../../../core/validation/option-schemas.ts'
 import type { AnySaga } from '../definition.ts'
 import type { Recurring } from './recurring.ts'
 
@@ -25,8 +19,6 @@ export interface SagaRunnerOptions {
   readonly parkDelayMs?: number | undefined
   /** How long to wait for an aborted step to end. After that, its outcome is unknown. Default 5,000. */
   readonly abandonTimeoutMs?: number | undefined
-  /** Ended sagas are deleted after this time (default 30 days). Pass `false` to keep them forever. */
-  readonly retentionMs?: number | false | undefined
   /**
    * Replays every saga after each call. Use it in tests, to find code that is not deterministic. Default
    * false.
@@ -34,18 +26,12 @@ export interface SagaRunnerOptions {
   readonly alwaysReplay?: boolean | undefined
 }
 
-const retentionMs = valueThat<number | false>(
-  'false, or a number of milliseconds above 0',
-  (value) => value === false || (Number.isFinite(value) && (value as number) > 0),
-)
-
 export const SagaRunnerSchema = v.object({
   concurrency: v.optional(count(1, 100_000), 100),
   pollIntervalMs: v.optional(durationMs(), 200),
   ttlMs: v.optional(durationMs({ min: 50 })),
   parkDelayMs: v.optional(durationMs({ min: 0 }), 500),
   abandonTimeoutMs: v.optional(durationMs({ min: 0 }), 5_000),
-  retentionMs: v.optional(retentionMs, 30 * 86_400_000),
   alwaysReplay: v.optional(flag, false),
 } satisfies EntriesOf<SagaRunnerOptions>)
 

@@ -22,7 +22,6 @@ import type { ClaimedSaga } from './claim.ts'
 import { SagaLoader } from './loader.ts'
 import { Partitions } from './partitions.ts'
 import { startRecurring } from './recurring.ts'
-import { deleteOldSagas } from './retention.ts'
 import type { ResolvedRunner } from './runner-options.ts'
 import { SagasInMemory } from './sagas-in-memory.ts'
 
@@ -53,7 +52,6 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
   readonly #known: ReadonlyMap<string, AnySaga>
   readonly #journal: Journal
   readonly #runs: SagasInMemory
-  readonly #barriers = new Barriers()
   readonly #wakeup = new Wakeup()
   /** Undefined until the runner has checked its tables, and after it has stopped. */
   #working: { readonly partitions: Partitions; readonly loader: SagaLoader } | undefined
@@ -200,17 +198,13 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
     const { stopping, aborting } = life
     stopping.addEventListener('abort', () => this.#leave(leave), { once: true })
     aborting.addEventListener('abort', () => this.#loseAll(aborting.reason), { once: true })
-    const { recurring, retentionMs, sagas } = options
+    const { recurring } = options
     try {
       await runTogether(
         life,
         (inner) => partitions.run(inner),
         (inner) => this.#poll(inner, partitions, loader),
         ...recurring.map((schedule) => (inner: Life) => startRecurring(inner, store, schedule)),
-        async (inner) => {
-          if (retentionMs !== false)
-            await deleteOldSagas(inner, store, { sagas, barriers: this.#barriers, keepMs: retentionMs })
-        },
       )
     } finally {
       leave()
@@ -284,7 +278,7 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
       store: this.#store,
       journal: this.#journal,
       guard,
-      barriers: this.#barriers,
+      barriers: new Barriers(this.#options.sagas),
       log,
       parkDelayMs,
       abandonTimeoutMs,

@@ -12,8 +12,10 @@ if exists (select from "holdfast_schema" where version >= 1) then return; end if
 began := clock_timestamp();
 perform set_config('lock_timeout', greatest(1, 900 - date_part('epoch', clock_timestamp() - began) * 1000)::integer::text, true);
 create table "holdfast_lease" (scope text not null, name text not null, owner text not null, epoch bigint not null, until_ms bigint not null, ttl_ms bigint not null default 10000, primary key (scope, name)) with (fillfactor = 50);
-create table "holdfast_idempotency_record" (scope text not null, id text not null, phase text not null, epoch bigint not null, result text, recorded_at_ms bigint not null, primary key (scope, id, phase));
-create index "holdfast_idempotency_record_recorded" on "holdfast_idempotency_record" using brin (recorded_at_ms) with (pages_per_range = 32);
+create index "holdfast_lease_member" on "holdfast_lease" (name) where name = owner;
+create table "holdfast_idempotency_record" (scope text not null, id text not null, phase text not null, epoch bigint not null, result text, recorded_at_ms bigint not null, retention_ms bigint not null default 604800000, primary key (scope, id, phase));
+create index "holdfast_idempotency_record_expiry" on "holdfast_idempotency_record" ((recorded_at_ms + retention_ms)) where scope not like 'participant/saga/%';
+create index "holdfast_idempotency_record_barrier" on "holdfast_idempotency_record" (scope, (recorded_at_ms + retention_ms)) where scope like 'participant/saga/%';
 create table "holdfast_fence" (resource text primary key, token bigint not null, holder text not null) with (fillfactor = 50);
 create table "holdfast_outbox" (
   name text not null,
@@ -182,7 +184,7 @@ begin
   return claimed;
 end $holdfast$;
 create table "holdfast_two_phase_log" (name text primary key, id text not null, verified text not null default '{}', pruned_before_ms bigint not null default 0);
-create table "holdfast_two_phase" (id text primary key, log text not null, decision text not null, participants text not null, decided_by text not null, begun_at_ms bigint not null, decided_at_ms bigint not null, finished_at_ms bigint, lost_in text, xid bigint);
+create table "holdfast_two_phase" (id text primary key, log text not null, decision text not null, participants text not null, decided_by text not null, begun_at_ms bigint not null, decided_at_ms bigint not null, finished_at_ms bigint, lost_in text, xid bigint, retention_ms bigint not null default 3600000);
 create index "holdfast_two_phase_open" on "holdfast_two_phase" (log, begun_at_ms, id) where finished_at_ms is null;
 create index "holdfast_two_phase_finished" on "holdfast_two_phase" (log, decision, begun_at_ms, id) where finished_at_ms is not null;
 create table "holdfast_two_phase_receipt" (log text not null, participant text not null, begun_at_ms bigint not null, id text not null, primary key (log, participant, begun_at_ms, id));
@@ -195,11 +197,14 @@ create table "holdfast_saga" (
   started_at_ms bigint not null,
   deadline_at_ms bigint,
   parent_incarnation bigint,
+  retention_ms bigint not null default 2592000000,
+  kept_ms bigint not null default 0,
   priority integer not null default 0,
   id text primary key,
   name text not null,
   partition_name text not null,
   parent_id text,
+  saga_key text,
   flow_key text,
   debounce_key text,
   input_hash text,
@@ -244,6 +249,7 @@ create unique index "holdfast_saga_debounce" on "holdfast_saga" (name, debounce_
 create index "holdfast_saga_cause" on "holdfast_saga" (name, cause, started_at_ms, id) where cause is not null;
 create index "holdfast_saga_status" on "holdfast_saga" (status, name, started_at_ms, id) where status is not null;
 create index "holdfast_saga_ended" on "holdfast_saga" (ended_at_ms) where ended_at_ms is not null;
+create index "holdfast_saga_expiry" on "holdfast_saga" ((ended_at_ms + retention_ms + kept_ms)) where ended_at_ms + retention_ms + kept_ms is not null;
 create table "holdfast_saga_call" (
   incarnation bigint not null,
   began_at_ms bigint not null,
@@ -280,7 +286,8 @@ create table "holdfast_saga_signal" (
 );
 create index "holdfast_saga_signal_unread" on "holdfast_saga_signal" (unread_in, number) where unread_in is not null;
 create table "holdfast_saga_schedule" (name text primary key, last_tick_ms bigint not null, cron text not null, timezone text not null);
-create table "holdfast_saga_flow" (flow_key text primary key, window_at_ms bigint not null, used integer not null);
+create table "holdfast_saga_flow" (flow_key text primary key, window_at_ms bigint not null, window_ms bigint not null, used integer not null);
+create index "holdfast_saga_flow_expiry" on "holdfast_saga_flow" ((window_at_ms + window_ms));
 create table "holdfast_replica_record" (
   collection text not null,
   record_key text not null,
@@ -312,11 +319,13 @@ create table "holdfast_replica_conflict" (
   policy text not null,
   sides text not null,
   decision text not null,
-  at_ms bigint not null
+  at_ms bigint not null,
+  retention_ms bigint not null default 2592000000
 );
 create index "holdfast_replica_conflict_at" on "holdfast_replica_conflict" (at_ms, id);
 create index "holdfast_replica_conflict_of" on "holdfast_replica_conflict" (collection, at_ms, id);
 create index "holdfast_replica_conflict_key" on "holdfast_replica_conflict" (record_key, at_ms, id);
+create index "holdfast_replica_conflict_expiry" on "holdfast_replica_conflict" ((at_ms + retention_ms));
 create table "holdfast_replica_ack" (change_id text not null, replica text not null, at_ms bigint not null, primary key (change_id, replica));
 create index "holdfast_replica_ack_at" on "holdfast_replica_ack" (at_ms);
 create table "holdfast_audit" (id text primary key, at_ms bigint not null, actor text not null, action_name text not null, target text not null, state text not null, totals text not null, results text not null, progress text, selection text, sent text);

@@ -2,9 +2,13 @@ create table if not exists "holdfast_schema" (id integer primary key, version in
 --> statement-breakpoint
 create table if not exists "holdfast_lease" (scope text not null, name text not null, owner text not null, epoch integer not null, until_ms integer not null, ttl_ms integer not null default 10000, primary key (scope, name)) without rowid;
 --> statement-breakpoint
-create table if not exists "holdfast_idempotency_record" (scope text not null, id text not null, phase text not null, epoch integer not null, result text, recorded_at_ms integer not null, primary key (scope, id, phase)) without rowid;
+create index if not exists "holdfast_lease_member" on "holdfast_lease" (name) where name = owner;
 --> statement-breakpoint
-create index if not exists "holdfast_idempotency_record_recorded" on "holdfast_idempotency_record" (scope, recorded_at_ms);
+create table if not exists "holdfast_idempotency_record" (scope text not null, id text not null, phase text not null, epoch integer not null, result text, recorded_at_ms integer not null, retention_ms integer not null default 604800000, primary key (scope, id, phase)) without rowid;
+--> statement-breakpoint
+create index if not exists "holdfast_idempotency_record_expiry" on "holdfast_idempotency_record" ((recorded_at_ms + retention_ms)) where scope not like 'participant/saga/%';
+--> statement-breakpoint
+create index if not exists "holdfast_idempotency_record_barrier" on "holdfast_idempotency_record" (scope, (recorded_at_ms + retention_ms)) where scope like 'participant/saga/%';
 --> statement-breakpoint
 create table if not exists "holdfast_fence" (resource text primary key, token integer not null, holder text not null) without rowid;
 --> statement-breakpoint
@@ -119,7 +123,7 @@ create table if not exists "holdfast_queue_pending" (group_id integer not null, 
 --> statement-breakpoint
 create table if not exists "holdfast_two_phase_log" (name text primary key, id text not null, verified text not null default '{}', pruned_before_ms integer not null default 0) without rowid;
 --> statement-breakpoint
-create table if not exists "holdfast_two_phase" (id text primary key, log text not null, decision text not null, participants text not null, decided_by text not null, begun_at_ms integer not null, decided_at_ms integer not null, finished_at_ms integer, lost_in text, xid integer) without rowid;
+create table if not exists "holdfast_two_phase" (id text primary key, log text not null, decision text not null, participants text not null, decided_by text not null, begun_at_ms integer not null, decided_at_ms integer not null, finished_at_ms integer, lost_in text, xid integer, retention_ms integer not null default 3600000) without rowid;
 --> statement-breakpoint
 create index if not exists "holdfast_two_phase_open" on "holdfast_two_phase" (log, begun_at_ms, id) where finished_at_ms is null;
 --> statement-breakpoint
@@ -140,11 +144,14 @@ create table if not exists "holdfast_saga" (
   started_at_ms integer not null,
   deadline_at_ms integer,
   parent_incarnation integer,
+  retention_ms integer not null default 2592000000,
+  kept_ms integer not null default 0,
   priority integer not null default 0,
   id text primary key,
   name text not null,
   partition_name text not null,
   parent_id text,
+  saga_key text,
   flow_key text,
   debounce_key text,
   input_hash text,
@@ -198,6 +205,8 @@ create index if not exists "holdfast_saga_status" on "holdfast_saga" (status, na
 --> statement-breakpoint
 create index if not exists "holdfast_saga_ended" on "holdfast_saga" (ended_at_ms) where ended_at_ms is not null;
 --> statement-breakpoint
+create index if not exists "holdfast_saga_expiry" on "holdfast_saga" ((ended_at_ms + retention_ms + kept_ms)) where ended_at_ms + retention_ms + kept_ms is not null;
+--> statement-breakpoint
 create table if not exists "holdfast_saga_call" (
   incarnation integer not null,
   began_at_ms integer not null,
@@ -238,7 +247,9 @@ create index if not exists "holdfast_saga_signal_unread" on "holdfast_saga_signa
 --> statement-breakpoint
 create table if not exists "holdfast_saga_schedule" (name text primary key, last_tick_ms integer not null, cron text not null, timezone text not null) without rowid;
 --> statement-breakpoint
-create table if not exists "holdfast_saga_flow" (flow_key text primary key, window_at_ms integer not null, used integer not null) without rowid;
+create table if not exists "holdfast_saga_flow" (flow_key text primary key, window_at_ms integer not null, window_ms integer not null, used integer not null) without rowid;
+--> statement-breakpoint
+create index if not exists "holdfast_saga_flow_expiry" on "holdfast_saga_flow" ((window_at_ms + window_ms));
 --> statement-breakpoint
 create table if not exists "holdfast_replica_record" (
   collection text not null,
@@ -276,7 +287,8 @@ create table if not exists "holdfast_replica_conflict" (
   policy text not null,
   sides text not null,
   decision text not null,
-  at_ms integer not null
+  at_ms integer not null,
+  retention_ms integer not null default 2592000000
 ) without rowid;
 --> statement-breakpoint
 create index if not exists "holdfast_replica_conflict_at" on "holdfast_replica_conflict" (at_ms, id);
@@ -284,6 +296,8 @@ create index if not exists "holdfast_replica_conflict_at" on "holdfast_replica_c
 create index if not exists "holdfast_replica_conflict_of" on "holdfast_replica_conflict" (collection, at_ms, id);
 --> statement-breakpoint
 create index if not exists "holdfast_replica_conflict_key" on "holdfast_replica_conflict" (record_key, at_ms, id);
+--> statement-breakpoint
+create index if not exists "holdfast_replica_conflict_expiry" on "holdfast_replica_conflict" ((at_ms + retention_ms));
 --> statement-breakpoint
 create table if not exists "holdfast_replica_ack" (change_id text not null, replica text not null, at_ms integer not null, primary key (change_id, replica)) without rowid;
 --> statement-breakpoint

@@ -1,0 +1,90 @@
+/** A row lasts as long as its writer has promised, whichever worker cleans up. */
+import { holdfast, sagaHandler } from 'holdfast'
+import { advance } from 'holdfast/testing'
+import * as v from 'valibot'
+import { describe, expect, it, onTestFinished } from 'vitest'
+import { type FreshHoldfast, freshHoldfast } from '../../../../test/support/fresh-holdfast.ts'
+import { storeKinds } from '../../../../test/support/stores.ts'
+import { aborted } from '../../src/core/time/abort.ts'
+
+const DAY_MS = 86_400_000
+const days = (count: number) => ({ retentionMs: count * DAY_MS })
+const ORDERS = { events: { paid: v.string() }, key: (id: string) => id }
+
+function strangerOf({ url }: FreshHoldfast) {
+  const hf = holdfast(url, { once: { retentionMs: 1 } })
+  onTestFinished(() => hf.close())
+  return hf.worker([])
+}
+
+describe.each(storeKinds)('lifetimes on %s', (kind) => {
+  const prefix = kind === 'postgres' ? 'holdfast.holdfast' : 'holdfast'
+  const count = async (db: FreshHoldfast, rows: string) =>
+    (await db.query(`select 1 from ${prefix}_${rows}`)).length
+
+  it('another worker deletes each row after its own retention, and not before', async () => {
+    await using db = await freshHoldfast(kind, { once: days(90) })
+    const { hf } = db
+    const orders = hf.topic('orders', { ...ORDERS, ...days(90) })
+    const headers: string[] = []
+    const paid = sagaHandler(
+      hf,
+      (_tx, _id: string, context) => headers.push(...Object.keys(context.headers)),
+      days(90),
+    )
+    const pay = hf.saga('pay', (s) => s.message('pay', orders, 'paid', 'a'), {
+      ...days(90),
+      rate: { limit: 1, perMs: 90 * DAY_MS },
+    })
+    const kept = hf.saga('kept', async () => {}, { retentionMs: false })
+    await hf.once({ key: 'k' }, () => 1)
+    await (await pay.start(hf, undefined)).signal('note')
+    await kept.start(hf, undefined)
+    await hf.worker([pay, kept, orders.consumer('bank', { paid }, days(90))]).drain()
+    expect(headers).not.toContain('holdfast-retention')
+    const tables = ['idempotency_record', 'queue_message', 'saga', 'saga_call', 'saga_signal', 'saga_flow']
+    const counts = () => Promise.all(tables.map((table) => count(db, table)))
+    const stranger = strangerOf(db)
+    await advance(stranger, 89 * DAY_MS)
+    expect(await counts()).toEqual([4, 1, 2, 1, 1, 1])
+    await advance(stranger, 2 * DAY_MS)
+    expect(await counts()).toEqual([0, 0, 1, 0, 0, 0])
+    expect(await count(db, "lease where scope like 'saga/%/members'")).toBe(0)
+    expect(await count(db, "lease where scope = 'saga/pay'")).toBe(16)
+  })
+
+  it('keeps unfinished events, and the children and barrier rows of an unfinished saga', async () => {
+    await using db = await freshHoldfast(kind)
+    await using bank = await freshHoldfast(kind)
+    const { hf } = db
+    const child = hf.saga('child', (s) => s.transaction('pay', () => 1, { on: bank.hf }), days(1))
+    const parent = hf.saga('parent', (s) => s.child('pay', child, undefined).then(() => s.receive('go')))
+    const orders = hf.topic('orders', { ...ORDERS, retentionMs: 0 })
+    await hf.worker([orders.consumer('down', { paid() {} })]).drain()
+    await hf.transaction((tx) => orders.publish(tx, 'paid', 'a'))
+    const worker = hf.worker([parent, child])
+    const handle = await parent.start(hf, undefined)
+    const counts = () =>
+      Promise.all([count(db, 'saga'), count(bank, 'idempotency_record'), count(db, 'queue_message')])
+    await advance(worker, 100 * DAY_MS)
+    await advance(bank.hf.worker([]), 100 * DAY_MS)
+    await worker.drain()
+    expect(await counts()).toEqual([2, 2, 1])
+    await handle.signal('go')
+    await advance(worker, 31 * DAY_MS)
+    expect(await counts()).toEqual([0, 0, 1])
+  })
+
+  it('a drain that never runs out of work deletes expired rows', async () => {
+    await using db = await freshHoldfast(kind, { once: { retentionMs: 0 } })
+    await db.hf.once({ key: 'k' }, () => 1)
+    await db.query(`update ${prefix}_idempotency_record set recorded_at_ms = 1`)
+    const released = new AbortController()
+    const busy = db.hf.saga('busy', (s) => s.step('work', () => aborted(released.signal)))
+    await busy.start(db.hf, undefined)
+    const drained = db.hf.worker([busy], { queue: { sweepIntervalMs: DAY_MS } }).drain({ timeoutMs: 200_000 })
+    await expect.poll(() => count(db, 'idempotency_record')).toBe(0)
+    released.abort()
+    await drained
+  })
+})
