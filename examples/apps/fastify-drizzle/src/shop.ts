@@ -33,7 +33,7 @@ const checkout = hf.saga('checkout', async (s, { id, show, seats, card }: Order)
           .where(eq(shows.id, show)),
     },
   )
-  await s.step('charge', ({ key }) => charge(card, key), { compensate: ({ key }) => refund(key) })
+  await s.step('charge', ({ key }) => charge(card, key), { compensate: ({ stepKey }) => refund(stepKey) })
   await s.transaction('confirm', (tx) => events.publish(tx, 'paid', { id, seats }))
 })
 

@@ -40,7 +40,7 @@ export class ShopService {
           compensate: (tx) => tx.show.update({ where: { id: show }, data: { seats: { increment: seats } } }),
         },
       )
-      await s.step('charge', ({ key }) => charge(card, key), { compensate: ({ key }) => refund(key) })
+      await s.step('charge', ({ key }) => charge(card, key), { compensate: ({ stepKey }) => refund(stepKey) })
       await s.transaction('confirm', (tx) => events.publish(tx, 'paid', { id, seats }))
     })
 

@@ -6,6 +6,7 @@ import { type Sql, sql } from '../store/sql/sql.ts'
 import { isFirstOfKey } from '../workflows/saga/journal/debounce.ts'
 import { partitionsOf, scopeOf } from '../workflows/saga/journal/rows.ts'
 import { IS_IN_FLIGHT } from '../workflows/saga/journal/tables.ts'
+import { isOverdue } from '../workflows/saga/runner/overdue.ts'
 import { begunInWindow } from '../workflows/saga/runner/rates.ts'
 import { latestTick } from '../workflows/saga/runner/recurring.ts'
 import type { DefinedWork, Internals } from './internals.ts'
@@ -57,7 +58,7 @@ function dueRows({ store, outbox, brokers }: Internals, all: readonly DefinedWor
       // A saga behind its rate is not due before the next window.
       const soonRate = rate && { ...rate, perMs: rate.perMs - SOON_MS }
       return sql`select 1 from ${table('saga')} as s where name = ${name} and ${IS_IN_FLIGHT} and (held_epoch is not null
-        or (poll_at_ms <= ${soon} and ${isFirstOfKey(store)} and (begun + cancel > 0 or ${begunInWindow(store, name, soonRate, sql`s.flow_key`)} < ${rate?.limit ?? 1})))`
+        or (poll_at_ms <= ${soon} and ${isFirstOfKey(store)} and (begun + cancel > 0 or (${isOverdue(store)}) or ${begunInWindow(store, name, soonRate, sql`s.flow_key`)} < ${rate?.limit ?? 1})))`
     }),
     ...all.flatMap(({ consumer }) => {
       if (consumer === undefined) return []

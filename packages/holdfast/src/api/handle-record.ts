@@ -8,6 +8,7 @@ import type { ConsumerDefinition } from '../messaging/inbox/consumer-options.ts'
 import { handleMessage } from '../messaging/inbox/handle.ts'
 import { type ReceivedMessage, toStorableMessage } from '../messaging/inbox/received-message.ts'
 import { traceHandling } from '../messaging/inbox/trace-handling.ts'
+import { runForRequest } from '../primitives/callback/run-application-code.ts'
 import { refuseNesting } from '../store/orm/application-tx.ts'
 import type { Store } from '../store/store.ts'
 
@@ -58,14 +59,20 @@ export async function handleRecord(
     fromWire(raw, { topic, id: ownId, orderKey: topic, storedAtMs: store.clock.now() }),
   )
   const attempt = () =>
-    store.transaction(
-      (tx) => {
-        const context = { signal: tx.signal, attempt: 1 }
-        const work = (received: ReceivedMessage) =>
-          handler === undefined ? batchHandler?.(tx, [received], context) : handler(tx, received, context)
-        return handleMessage(tx, message, work, consumer)
-      },
-      { timeoutMs, isolation, application: true },
+    runForRequest(store, timeoutMs, (supervisor) =>
+      store.transaction(
+        (tx) => {
+          const context = { signal: tx.signal, attempt: 1 }
+          const work = (received: ReceivedMessage) =>
+            supervisor.call([tx], () =>
+              handler === undefined
+                ? batchHandler?.(tx, [received], context)
+                : handler(tx, received, context),
+            )
+          return handleMessage(tx, message, work, consumer)
+        },
+        { ...supervisor.limits, isolation },
+      ),
     )
   const call = { group, topic, messages: [message], broker: undefined, attempt: undefined }
   await restoreContext(store.context, message.headers[CONTEXT_HEADER], () => traceHandling(call, attempt))

@@ -77,7 +77,10 @@ export interface RecordReplica<Tx, C extends Collections> {
     change: (value: ValueOf<C, Name> | undefined) => ValueOf<C, Name> | Promise<ValueOf<C, Name>>,
     options?: Omit<WriteOptions, 'context' | 'onStale'>,
   ): Promise<Change>
-  /** Deletes the versions that the writer has seen. Returns undefined if there is nothing to delete. */
+  /**
+   * Deletes the versions that the writer has seen. Returns undefined if there is nothing to delete.
+   * @throws CONFIG_INVALID if the collection has a `Mergeable`
+   */
   delete(
     tx: Tx,
     collection: CollectionName<C>,
@@ -174,10 +177,18 @@ export function createReplica<Tx, const C extends Collections>(
         return [resolveOptions('replica.update', UpdateOptions, given), compute]
       }),
     delete: (tx, collection, key, given) =>
-      writeIn('replica.delete', tx, { collection, key }, () => [
-        resolveOptions('replica.delete', WriteOptions, given),
-        ({ alive }) => (alive.some((dot) => !('deleted' in dot.value)) ? { value: undefined } : undefined),
-      ]),
+      writeIn('replica.delete', tx, { collection, key }, () => {
+        // A new state would reuse this replica's counts, so that merges would drop its later writes.
+        checkArguments(
+          'replica.delete',
+          !isMergeable(collectionOf('replica.delete', settings, collection).merge) ||
+            'a value that merges cannot be deleted; subtract its total or remove its elements',
+        )
+        return [
+          resolveOptions('replica.delete', WriteOptions, given),
+          ({ alive }) => (alive.some((dot) => !('deleted' in dot.value)) ? { value: undefined } : undefined),
+        ]
+      }),
     async get(name, key, given) {
       checkArguments('replica.get', isName('key', key))
       const collection = collectionOf('replica.get', settings, name)

@@ -12,6 +12,7 @@ import {
   type VersionOptions,
 } from '../concurrency/optimistic/version.ts'
 import { checkArguments, isObject } from '../core/validation/arguments.ts'
+import { refuseNesting } from '../store/orm/application-tx.ts'
 import type { LockRowsOptions, Row, Where } from '../store/store.ts'
 import type { Holdfast } from './holdfast.ts'
 import { inTransactionOf, stepsOf } from './in-transaction.ts'
@@ -71,8 +72,8 @@ export function readVersioned<R extends object = Row, H extends AnyHoldfast = An
  * Updates the row if it still has the expected version, and returns the new version. If several updates
  * expect the same version, at most one is applied. The transaction stays usable after VERSION_CONFLICT.
  *
- * `changes` has column names, and bypasses the hooks of your ORM. Arrays and objects are stored as JSON in a
- * `json` or `jsonb` column.
+ * `changes` has column names, and bypasses the hooks of your ORM. In a `json` or `jsonb` column, every value
+ * is stored as JSON, also a string. `null` is SQL's NULL, unless the column forbids it or holds JSON's null.
  *
  * @throws VERSION_CONFLICT with the row's current version
  * @throws SERIALIZATION_FAILURE after a concurrent update at repeatable read or above, or if a `now()`
@@ -127,7 +128,10 @@ export function mergeVersioned<R extends object = Row, H extends AnyHoldfast = A
   const subject = 'mergeVersioned'
   const { store } = internalsOf(subject, hf)
   checkArguments(subject, isObject('options', options))
-  if (!('tx' in options)) return mergeIn(store, table, key, merge, options)
+  if (!('tx' in options)) {
+    refuseNesting(subject, store)
+    return mergeIn(store, table, key, merge, options)
+  }
   return inTransactionOf(subject, hf, options.tx, (open) => mergeIn(open, table, key, merge, options), {
     ...OWN_TABLES,
     hasCallback: true,

@@ -18,6 +18,7 @@ import {
   replyAddressOf,
   replyMessage,
 } from '../workflows/saga/message-step.ts'
+import { createReplyCollector } from '../workflows/saga/replies-in-transit.ts'
 import { barrierOf, stepRetentionMs } from './barriers.ts'
 import type { Holdfast } from './holdfast.ts'
 import { inTransactionOf } from './in-transaction.ts'
@@ -139,6 +140,13 @@ export function defineSagaReplies(hf: AnyHoldfast, topic: string): WorkDefinitio
   }
   return {
     [WORK]: { owner, consumer },
-    [INTERNALS]: { replyTopic: topic },
+    [INTERNALS]: {
+      replyTopic: topic,
+      collect: createReplyCollector(owner.store, {
+        topic,
+        group: consumer.group,
+        hasBroker: owner.openBroker !== undefined,
+      }),
+    },
   }
 }

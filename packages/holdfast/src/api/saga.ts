@@ -15,6 +15,7 @@ import {
   valueThat,
 } from '../core/validation/option-schemas.ts'
 import type { StandardSchemaV1 } from '../core/validation/standard-schema.ts'
+import { refuseNesting } from '../store/orm/application-tx.ts'
 import { stepsIn } from '../store/orm/call-in.ts'
 import type { AnyTransaction } from '../store/store.ts'
 import { wait } from '../store/transaction/steps.ts'
@@ -114,7 +115,8 @@ export interface SagaDefinition<Tx, Input, Output> extends WorkDefinition {
   readonly name: string
   /**
    * Starts the saga if and only if `tx` commits. If you have no other writes, pass `hf` instead of `tx`: the
-   * start has then committed when the promise resolves, and many starts can share one commit.
+   * start has then committed when the promise resolves, and many starts can share one commit. Inside a callback
+   * that has a transaction, only `tx` is accepted.
    *
    * A repeated start with the same `id` and input changes nothing. The input can hold JSON values, dates,
    * bigints, bytes, Map and Set, up to 1 MiB.
@@ -125,7 +127,7 @@ export interface SagaDefinition<Tx, Input, Output> extends WorkDefinition {
    * @throws SAGA_ID_TAKEN if a saga with this id has another definition or input
    * @example
    * ```ts
-   * await hf.transaction((tx) => checkout.start(tx, order, { id: order.id }))
+   * await hf.transaction((tx) => checkout.start(tx, order, { id: `checkout-${order.id}` }))
    * ```
    */
   start(tx: Tx | AnyHoldfast, input: Input, options?: StartOptions): Promise<SagaHandle<Output, Tx>>
@@ -134,15 +136,16 @@ export interface SagaDefinition<Tx, Input, Output> extends WorkDefinition {
    * @throws the errors of `start` and of the handle's `result`
    * @example
    * ```ts
-   * const receipt = await checkout.run(order, { id: order.id })
+   * const receipt = await checkout.run(order, { id: `checkout-${order.id}` })
    * ```
    */
   run(input: Input, options?: StartOptions): Promise<Output>
   /**
-   * Returns the handle of a saga that any process may have started. Does no I/O.
+   * Returns the handle of a saga that any process may have started. Does no I/O. If the id belongs to
+   * another definition, the handle's methods throw SAGA_NOT_FOUND.
    * @example
    * ```ts
-   * const state = await checkout.get(order.id).state()
+   * const state = await checkout.get(`checkout-${order.id}`).state()
    * ```
    */
   get(id: string): SagaHandle<Output, Tx>
@@ -162,9 +165,11 @@ export function defineSaga<Tx, Input, Output>(
   const saga: AnySaga = { name, options: resolved, isLimited, code: code as never }
   const { store } = owner
   const subject = `start of saga "${name}"`
-  const handleOf = (id: string) => sagaHandle(store, id) as SagaHandle<Stored<Output>, Tx>
+  const handleOf = (id: string, isStarted = true) =>
+    sagaHandle(store, id, { name, isStarted }) as SagaHandle<Stored<Output>, Tx>
   async function startOn(target: Internals, input: Input, given: StartOptions | undefined, call = subject) {
     checkArguments(call, target === owner || 'the saga was defined with another result of holdfast(db)')
+    refuseNesting(call, store)
     return handleOf(await startAlone(store, saga, input, resolveOptions(call, StartSchema, given)))
   }
   return {
@@ -181,7 +186,7 @@ export function defineSaga<Tx, Input, Output>(
     run: async (input, given) => (await startOn(owner, input, given, `run of saga "${name}"`)).result(),
     get(id) {
       checkArguments('saga.get', isName('id', id, 500))
-      return handleOf(id)
+      return handleOf(id, false)
     },
   }
 }

@@ -1,6 +1,7 @@
 import { checkArguments, isFunction, isObject } from '../core/validation/arguments.ts'
 import { resolveOptions } from '../core/validation/option-schemas.ts'
-import { applicationTx } from '../store/orm/application-tx.ts'
+import { runApplicationCode } from '../primitives/callback/run-application-code.ts'
+import { applicationTx, refuseNesting } from '../store/orm/application-tx.ts'
 import type { BegunTransaction, Store } from '../store/store.ts'
 import { backgroundRecovery } from '../workflows/two-phase/background-recovery.ts'
 import type { DecisionFilter, DecisionRow } from '../workflows/two-phase/decision-log.ts'
@@ -132,7 +133,11 @@ export function createTwoPhase<const P extends TwoPhaseParticipants>(
       checkArguments('twoPhase.transaction', isFunction('the work', work))
       const { only, ...limits } = resolveOptions('twoPhase.transaction', RunSchema, given)
       const { stores, named } = select(only)
-      return engine.run(stores, async (open) => work(named(open)), limits)
+      for (const store of stores) refuseNesting('twoPhase.transaction', store)
+      // Like `hf.transaction`, this is the application's own work, and needs no turn.
+      return runApplicationCode({ turns: [], timeoutMs: limits.timeoutMs }, ({ call }) =>
+        engine.run(stores, (open) => call(open, () => work(named(open))), limits),
+      )
     },
     recovery: {
       [WORK]: {

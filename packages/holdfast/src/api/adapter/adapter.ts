@@ -1,5 +1,6 @@
 import type { DetectedTransaction } from '../../store/orm/link.ts'
 import type { PgPoolLike } from '../../store/postgres/postgres-client.ts'
+import type { Isolation } from '../../store/sql/dialect.ts'
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
 import type { HoldfastOptions } from '../holdfast.ts'
 
@@ -20,11 +21,12 @@ export interface AdapterResult {
 
 /**
  * Calls `work` in a new transaction. Commits if `work` resolves, rolls back if it rejects, and settles
- * afterwards. If the library has a time limit of its own, set it above `timeoutMs`.
+ * afterwards. If the library has a time limit of its own, set it above `timeoutMs`. If you run a statement
+ * before `work`, set `isolation` first.
  */
 export type OpenTransaction<Tx> = (
   work: (tx: Tx) => Promise<void>,
-  limits: { readonly timeoutMs: number },
+  limits: { readonly timeoutMs: number; readonly isolation?: Isolation | undefined },
 ) => PromiseLike<unknown>
 
 /** Everything that Holdfast needs from a database library. See docs/reference/adapters.md. */
@@ -82,6 +84,10 @@ export interface BuiltInAdapter<Tx> extends Omit<Adapter<Tx>, 'isTransaction' | 
    * @throws CONFIG_INVALID if the transaction has ended
    */
   find(tx: object): DetectedTransaction | undefined
+  /** Returns the object whose methods could end the transaction without passing its gate. See refuse-ends.ts. */
+  readonly handleOf?: (tx: Tx) => unknown
+  /** True if a callback can send SQL that Holdfast does not see. */
+  readonly hidesSql?: boolean
   /** Returns the library's own pool, or undefined until the library has created it. */
   readonly pool?: (() => PgPoolLike | undefined) | undefined
   /** Opens another connection to the library's SQLite file. */

@@ -56,6 +56,7 @@ export function fromAdapter<Tx>(adapter: Adapter<Tx>, options?: AdapterOptions<N
       name,
       database,
       root: adapter,
+      hidesSql: true,
       find,
       transaction: (work, limits) => adapter.transaction(work, limits),
       query: (tx, statement) => adapter.query(tx, statement),

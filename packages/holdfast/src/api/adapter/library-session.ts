@@ -33,7 +33,8 @@ import { runAsCallbackOf } from '../../store/transaction/enclosing-scope.ts'
 import { isRetriable } from '../../store/transaction/is-retriable.ts'
 import type { OwnScope } from '../../store/transaction/own-scope.ts'
 import type { Adapter, BuiltInAdapter, OpenTransaction } from './adapter.ts'
-import type { ServerLink } from './server-link.ts'
+import { refuseEnds } from './refuse-ends.ts'
+import { MARK, READ_MARK, type ServerLink } from './server-link.ts'
 
 interface Opener<Tx> {
   readonly adapter: BuiltInAdapter<Tx>
@@ -59,6 +60,7 @@ const FAIL = `do $$ begin raise '${ROLLED_BACK}'; end $$`
 
 export class LibrarySession<Tx> implements Session {
   lentFailure: unknown
+  endedByCallback: Error | undefined
   readonly #adapter: BuiltInAdapter<Tx>
   readonly #opened: Opened<Tx>
   readonly #send: SendToDriver
@@ -69,6 +71,9 @@ export class LibrarySession<Tx> implements Session {
   #isQueryOnly = false
   #isCallbackRunning = false
   #isDecided = false
+  #isMarked = false
+  #isVerified = false
+  #allowEnds: (() => void) | undefined
 
   static async begin<Tx>(opener: Opener<Tx>, options: BeginOptions): Promise<Session> {
     const session = new LibrarySession(opener, await openTransaction(opener, options))
@@ -108,7 +113,9 @@ export class LibrarySession<Tx> implements Session {
       )
       this.#mayBeJoined = adapter.database !== 'sqlite'
     }
+    this.#isMarked = application && (server !== undefined || adapter.hidesSql === true)
     if (adapter.database === 'sqlite') {
+      if (this.#isMarked) await this.#run('savepoint holdfast_mark')
       this.#isQueryOnly = readOnly && application
       if (this.#isQueryOnly) await this.#run('pragma query_only = on')
       return
@@ -116,6 +123,7 @@ export class LibrarySession<Tx> implements Session {
     const level = isolation === undefined ? '' : ` isolation level ${isolation.replace('-', ' ')}`
     if (level || readOnly) await this.#run(`set transaction${level}${readOnly ? ' read only' : ''}`)
     this.#cancel = await server?.identify(this)
+    if (this.#isMarked && server === undefined) await this.#run(`select ${MARK}`)
   }
 
   run(statement: Statement): Promise<StatementResult> {
@@ -129,30 +137,56 @@ export class LibrarySession<Tx> implements Session {
   /** Runs a transaction's callback, and checks that the transaction can still commit. */
   async enter<T>(scope: OwnScope, work: () => Promise<T>): Promise<T> {
     const { tx, inContext } = this.#opened
-    const isPostgres = this.#adapter.database !== 'sqlite'
+
     scope.handle = tx
     owners.set(tx as object, scope)
     this.#isCallbackRunning = true
     try {
+      const link = await inContext(() => this.#adapter.find(tx as object)?.link?.())
+      scope.assertOpen()
+      this.#allowEnds = refuseEnds(scope, link?.gate, this.#adapter.handleOf?.(tx))
       const result = await inContext(work)
       scope.assertOpen()
       await inContext(() => this.#adapter.flush?.(tx))
-      // If the callback has caught an SQL error, PostgreSQL would silently turn COMMIT into ROLLBACK.
-      if (isPostgres) await this.#run('select 1')
+      if (!this.#isVerified) await this.verify(true)
       return result
     } catch (error) {
       this.lentFailure = this.#translate(error, 'statement')
-      if (isRetriable(this.lentFailure)) throw error
+      if (isRetriable(this.lentFailure) && !this.#adapter.hidesSql) throw error
       // The error may come from another connection, so ask this one whether it is lost.
-      this.lentFailure = isPostgres ? await this.#run('select 1').catch((lost: unknown) => lost) : undefined
+      const lost = await this.#check().catch((reason: unknown) => reason)
+      if (!isRetriable(this.lentFailure)) this.lentFailure = lost
       throw error
     } finally {
       this.#isCallbackRunning = false
+      this.#allowEnds?.()
     }
   }
 
+  async verify(mustCommit: boolean): Promise<void> {
+    // If the callback has caught an SQL error, PostgreSQL would silently turn COMMIT into ROLLBACK.
+    if (mustCommit) await this.#check()
+    this.#isVerified = mustCommit
+    if (this.endedByCallback !== undefined) throw this.endedByCallback
+  }
+
+  /** Looks for the mark that `#setUp` has left. Rejects if the transaction has failed or its connection is lost. */
+  async #check(): Promise<void> {
+    let isGone = false
+    if (this.#adapter.database !== 'sqlite')
+      isGone = (await this.#run(READ_MARK)).rows[0]?.mark !== 'open' && this.#isMarked
+    else if (this.#isMarked && !this.#isDecided) {
+      this.#isMarked = false
+      isGone = await this.#run('release holdfast_mark').then(
+        () => false,
+        () => true,
+      )
+    }
+    if (isGone && !this.#isDecided) this.endedByCallback ??= new HoldfastError('TRANSACTION_ENDED', undefined)
+  }
+
   async ping(): Promise<void> {
-    if (this.#adapter.database === 'postgres') await this.#run('select 1')
+    if (this.#adapter.database === 'postgres') await this.#check()
   }
 
   async commit(): Promise<void> {
@@ -165,6 +199,7 @@ export class LibrarySession<Tx> implements Session {
   async rollback(): Promise<void> {
     if (this.#isQueryOnly) await this.#run('pragma query_only = off')
     if (this.#isCallbackRunning) await this.cancel()
+    if (this.#isCallbackRunning && this.#adapter.hidesSql) await this.#check().catch(() => {})
     // If the enclosing code catches the error, it must not commit half of the callback's writes.
     if (this.#mayBeJoined) await this.#run(FAIL).catch(() => {})
     this.release()
@@ -194,12 +229,13 @@ export class LibrarySession<Tx> implements Session {
   release(): void {
     if (this.#isDecided) return
     this.#isDecided = true
+    this.#allowEnds?.()
     // Later writes of the callback would be autocommitted, or enter the connection's next transaction.
     if (this.#isCallbackRunning) this.#adapter.revoke?.(this.#opened.tx)
     this.#opened.decision.reject(new Error(ROLLED_BACK))
   }
 
-  #run(text: string): Promise<unknown> {
+  #run(text: string): Promise<StatementResult> {
     return this.run({ text, values: [], prepare: false })
   }
 
@@ -214,7 +250,7 @@ export class LibrarySession<Tx> implements Session {
 
 function openTransaction<Tx>(
   { adapter, open, leave }: Opener<Tx>,
-  { timeoutMs }: BeginOptions,
+  { timeoutMs, isolation }: BeginOptions,
 ): Promise<Opened<Tx>> {
   const decided = deferred<void>()
   const opened = deferred<Opened<Tx>>()
@@ -230,7 +266,7 @@ function openTransaction<Tx>(
     return decided.promise
   }
   const ended: Promise<unknown> = runAsCallbackOf(undefined, async () => {
-    await open?.(work, { timeoutMs })
+    await open?.(work, { timeoutMs, isolation })
     checkArguments(
       `the function that opens ${adapter.name} transactions`,
       isDecided || 'call work in a new transaction, await it, and return the promise of that transaction',

@@ -5,6 +5,9 @@ import type { Store } from '../../store/store.ts'
 
 /** Differs between two databases, also if they have the same name on two servers. */
 const DATABASE = "current_database()::text || ' ' || extract(epoch from pg_postmaster_start_time())::text"
+/** A setting that lasts exactly as long as the transaction. */
+export const MARK = "set_config('holdfast.transaction', 'open', true) as mark"
+export const READ_MARK = "select current_setting('holdfast.transaction', true) as mark"
 const URGENT = { urgent: true, timeoutMs: 10_000 }
 
 /** Reaches the transactions of a library from outside, through the pool. */
@@ -22,7 +25,7 @@ export class ServerLink {
    */
   async identify(transaction: Statements): Promise<() => Promise<unknown>> {
     const { rows } = await transaction.run({
-      text: `select pg_backend_pid()::text as pid, extract(epoch from now())::text as began, ${DATABASE} as place`,
+      text: `select pg_backend_pid()::text as pid, extract(epoch from now())::text as began, ${DATABASE} as place, ${MARK}`,
       values: [],
       prepare: true,
     })

@@ -8,6 +8,7 @@ import {
   resolveOptions,
   storedName,
 } from '../../core/validation/option-schemas.ts'
+import { turnsOfRequests } from '../../primitives/callback/run-application-code.ts'
 import { standardSchemaOption } from '../../workflows/participant/call-options.ts'
 import { type HttpStep, stepRoute } from '../../workflows/participant/http/answer-step.ts'
 import { STEP_MAX, STEP_PHASES } from '../../workflows/participant/step.ts'
@@ -65,5 +66,6 @@ export function sagaStep<Tx, Input = unknown, Result = unknown>(
     (step.try === undefined) === (step.confirm === undefined) || 'define "try" and "confirm" together',
     (step.try === undefined) === (step.cancel === undefined) || 'define "try" and "cancel" together',
   )
+  turnsOfRequests(owner.store) // keeps a turn free for the first request
   return stepRoute(barrierOf(owner, 'http', retentionMs), { ...step }, owner.log)
 }

@@ -34,7 +34,11 @@ export function printSagaTimeline(saga: SagaDetailsView): string[] {
     markOf(row),
     `${'  '.repeat(Math.max(0, row.step.split('/').length - 1))}${describeCall(row)}`,
   ])
-  const waiting = saga.signals.filter((s) => !s.received).map((s) => `not received yet: signal "${s.name}"`)
+  const waiting = saga.signals
+    .filter((s) => !s.received)
+    .map((s) =>
+      s.refusal ? `set aside: signal "${s.name}": ${s.refusal}` : `not received yet: signal "${s.name}"`,
+    )
   return [...head, '', ...(lines.length === 0 ? ['no calls yet'] : alignColumns(lines, [0])), ...waiting]
 }
 

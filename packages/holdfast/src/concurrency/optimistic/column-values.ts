@@ -8,7 +8,7 @@ import { tableOf, type VersionColumn } from './column.ts'
 
 /**
  * Returns the SQL value for each changed column. A driver encodes an array as a PostgreSQL array whatever the
- * column is, and `{}` is also valid JSON. For arrays and objects, the type of the column therefore decides.
+ * column is, and `{}` is also valid JSON. So is the string "10115". The type of the column therefore decides.
  * @throws CONFIG_INVALID if the column cannot hold the value; PAYLOAD_INVALID if JSON would change it
  */
 export function* columnValues(
@@ -17,16 +17,31 @@ export function* columnValues(
   changes: Readonly<Record<string, unknown>>,
 ): Steps<(readonly [string, SqlValue | Sql])[]> {
   const entries = Object.entries(changes)
-  if (!entries.some(([, value]) => isStructured(value))) return entries as [string, SqlValue][]
+  // The text of a number or a boolean means the same in JSON.
+  if (
+    entries.every(
+      ([, value]) => value instanceof Sql || ['number', 'bigint', 'boolean'].includes(typeof value),
+    )
+  )
+    return entries as [string, SqlValue][]
   const kinds = tx.store.dialect.name === 'postgres' ? yield* structuredColumns(tx, at) : undefined
   return entries.map(([name, value]) => {
-    const kind = kinds?.get(name)
-    if (!isStructured(value) || (kind === 'array' && Array.isArray(value))) return [name, value as SqlValue]
+    const { kind, nulls } = kinds?.get(name) ?? {}
+    const isJson = kind === 'json' || kind === 'jsonb'
+    // A driver reads both kinds of null alike, so a merge that writes its null back must not change it.
+    if (isJson && value === null)
+      return [
+        name,
+        nulls === 'no'
+          ? sql`'null'`
+          : sql`case when ${sql.ident(name)}::text = 'null' then ${sql.ident(name)} end`,
+      ]
+    const isEncoded = isStructured(value) || (isJson && (typeof value === 'string' || types.isDate(value)))
+    if (!isEncoded || (kind === 'array' && Array.isArray(value))) return [name, value as SqlValue]
     checkArguments(
       'updateVersioned',
       kinds === undefined ||
-        kind === 'json' ||
-        kind === 'jsonb' ||
+        isJson ||
         `"${name}" is not a column that can hold ${Array.isArray(value) ? 'an array' : 'an object'}`,
     )
     const text = encodeJson(`the value of "${name}"`, value, Number.POSITIVE_INFINITY)
@@ -44,16 +59,20 @@ function isStructured(value: unknown): boolean {
   )
 }
 
+interface StructuredColumn {
+  readonly name: string
+  readonly kind: 'array' | 'json' | 'jsonb'
+  readonly nulls: 'yes' | 'no'
+}
+
 /** Returns the columns that hold arrays or JSON, also through a domain. */
-function* structuredColumns(
-  tx: Transaction,
-  at: VersionColumn,
-): Steps<Map<string, 'array' | 'json' | 'jsonb'>> {
-  const rows = yield* query<{ name: string; kind: 'array' | 'json' | 'jsonb' }>(
+function* structuredColumns(tx: Transaction, at: VersionColumn): Steps<Map<string, StructuredColumn>> {
+  const rows = yield* query<StructuredColumn>(
     tx,
-    sql`select a.attname::text as name, case when t.typcategory = 'A' then 'array' else b.typname::text end as kind
+    sql`select a.attname::text as name, case when t.typcategory = 'A' then 'array' else b.typname::text end as kind,
+        case when a.attnotnull then 'no' else 'yes' end as nulls
       from pg_attribute a join pg_type t on t.oid = a.atttypid join pg_type b on b.oid = coalesce(nullif(t.typbasetype, 0), t.oid)
       where a.attrelid = ${compileSql(tableOf(at), tx.store.dialect).text}::text::regclass and (t.typcategory = 'A' or b.typname in ('json', 'jsonb'))`,
   )
-  return new Map(rows.map(({ name, kind }) => [name, kind]))
+  return new Map(rows.map((row) => [row.name, row]))
 }

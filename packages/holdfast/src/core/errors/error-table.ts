@@ -164,6 +164,14 @@ const storeErrors = {
     cause: 'An `afterCommit` hook threw. The transaction is committed; `result` is its return value.',
     remedy: 'Do not run the transaction again.',
   },
+  TRANSACTION_ENDED: {
+    outcome: 'unknown',
+    message: () =>
+      'the callback has sent its own COMMIT or ROLLBACK, so some of its writes may have committed',
+    cause: 'A callback ended its transaction with SQL that the database library hides from Holdfast.',
+    remedy:
+      'Remove the statement, and check the rows before you retry. An event becomes a dead letter, and a saga stuck.',
+  },
   TRANSACTION_STATE: {
     outcome: 'not-applied',
     message: (d: { readonly reason: string }) => d.reason,

@@ -47,6 +47,7 @@ export function holdfast<Em extends { transactional: unknown }>(
         const trx = contextOf(em)
         return isKysely(trx) ? queryKysely(trx, statement) : queryKnex(trx, statement)
       },
+      handleOf: (em) => (isKysely(contextOf(em)) ? undefined : contextOf(em)),
       flush: (em) => em.flush(),
       revoke(em) {
         const trx = em.getTransactionContext()

@@ -6,7 +6,7 @@
 import { usersFrames } from '../../core/diagnostics/users-frames.ts'
 import { engineOf } from '../../store/orm/engine-of.ts'
 import type { Foreign } from '../../store/orm/watch.ts'
-import { enclosingScope } from '../../store/transaction/enclosing-scope.ts'
+import { enclosingScopes } from '../../store/transaction/enclosing-scope.ts'
 
 const MAX_FRAMES = 50
 const WRITE = /^\s*(?:insert|update|delete|merge)\b/i
@@ -34,7 +34,7 @@ export function watchWrites(
   for (const method of methods.filter((name) => typeof target[name] === 'function')) {
     const own = Object.hasOwn(target, method) ? target[method] : undefined
     function value(this: unknown, ...given: unknown[]): unknown {
-      if (enclosingScope() !== undefined && writes(given[0])) noteWrite(root)
+      if (enclosingScopes().length > 0 && writes(given[0])) noteWrite(root)
       // Look up the method on every call, because a tracing library might patch the prototype later.
       return (own ?? Object.getPrototypeOf(target)[method]).apply(this, given)
     }
@@ -49,9 +49,10 @@ export function watchWrites(
 
 /** Warns, once per line of the application, if a callback on the database `root` is running. */
 export function noteWrite(root: object): void {
-  const store = enclosingScope()?.store
-  const library = store && engineOf(store).library
-  if (library?.root !== root) return
+  const library = enclosingScopes()
+    .map(({ store }) => engineOf(store).library)
+    .find((one) => one?.root === root)
+  if (library === undefined) return
   const { stackTraceLimit } = Error
   Error.stackTraceLimit = MAX_FRAMES
   const [frame] = usersFrames(new Error())

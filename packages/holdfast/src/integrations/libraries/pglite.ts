@@ -37,7 +37,16 @@ export function holdfast<Tx>(
   const find = findInCallbacks(name, [db, 'transaction'], (tx) => sendThrough(driver, tx))
   watchWrites(db, db, ['query', 'exec', 'transaction'])
   return connect<Tx>(
-    { ...driver, name, root: db, transaction: (work) => db.transaction(work), revoke: revokePglite, find },
+    {
+      ...driver,
+      name,
+      root: db,
+      handleOf: (tx) => tx,
+      hidesSql: true,
+      transaction: (work) => db.transaction(work),
+      revoke: revokePglite,
+      find,
+    },
     options,
   )
 }

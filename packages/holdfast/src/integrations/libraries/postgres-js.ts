@@ -41,6 +41,8 @@ export function holdfast<Types extends Record<string, unknown>>(
       ...driver,
       name,
       root: sql,
+      handleOf: (tx) => tx,
+      hidesSql: true,
       transaction: (work) => sql.begin(work),
       find: findInCallbacks(name, [sql, 'begin', 'savepoint', 'begin'], (tx) => sendThrough(driver, tx)),
     },

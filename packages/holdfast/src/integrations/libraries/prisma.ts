@@ -60,6 +60,7 @@ export function holdfast<Client extends { $transaction: unknown; $queryRawUnsafe
           maxWait: timeoutMs,
         }),
       query: queryPrisma,
+      hidesSql: true,
       find: (tx: Foreign) => (tx._engine === root._engine ? ofPrisma(tx, database) : undefined),
       poolExample: POOL_EXAMPLE,
     },

@@ -1,51 +1,43 @@
 import { CONTEXT_HEADER, restoreContext } from '../../core/context/carrier.ts'
-import { asApplicationWork, asBackgroundWork } from '../../core/diagnostics/channels.ts'
+import { asApplicationWork } from '../../core/diagnostics/channels.ts'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { isHoldfastError } from '../../core/errors/errors.ts'
-import { type Alarm, after } from '../../core/time/timer.ts'
+import type { Evidence } from '../../primitives/callback/blame.ts'
+import { PoolTurns } from '../../primitives/callback/pool-turns.ts'
+import { runApplicationCode, type Supervisor } from '../../primitives/callback/run-application-code.ts'
 import { writeIdempotencyRecords } from '../../primitives/idempotency/record.ts'
 import type { Life } from '../../primitives/worker/background.ts'
 import type { BegunTransaction, Store } from '../../store/store.ts'
-import type { OwnScope } from '../../store/transaction/own-scope.ts'
 import { claim } from '../queue/claim.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
 import { deleteAttempts } from './crash-records.ts'
 import { markOvertaken } from './dead-letter-statements.ts'
 import { idempotencyRecordOf } from './handle.ts'
-import { HandlerTurns } from './handler-turns.ts'
 import type { MessageSource } from './message-source.ts'
 import { deleteParked } from './parked-rows.ts'
 import { type ReceivedMessage, receive } from './received-message.ts'
-import type { Evidence } from './retry-policy.ts'
 import { traceHandling } from './trace-handling.ts'
 import { pendingRowsOf, type Work } from './work.ts'
-
-/**
- * How often the transaction of a slow handler is pinged. The server's `idle_in_transaction_session_timeout` then
- * ends the transactions of a paused process, but not those of a handler that waits for another service.
- */
-const PING_MS = 250
 
 /** Runs the transactions in which a consumer calls its handler. */
 export class Attempts {
   readonly #life: Life
   readonly #store: Store
   readonly #options: ResolvedConsumer
-  readonly #turns: HandlerTurns
-  /** The transactions of running handlers. The value is true after the first interval. */
-  readonly #open = new Map<OwnScope, boolean>()
-  #pings: Alarm | undefined
+  readonly #turns: PoolTurns
 
   constructor(life: Life, store: Store, options: ResolvedConsumer) {
     this.#life = life
     this.#store = store
     this.#options = options
-    this.#turns = new HandlerTurns(life, store)
+    this.#turns = new PoolTurns(
+      store,
+      life.activity('get a connection for a handler', {}, { delaysReady: false }),
+    )
   }
 
   close(): void {
     this.#turns.close()
-    this.#pings?.cancel()
   }
 
   /** Handles the messages in one transaction, and returns how many were not duplicates. Fills `evidence`. */
@@ -64,18 +56,20 @@ export class Attempts {
     const { signal, topic } = source
     let committed: number | undefined
     if (this.#options.forward !== undefined) await this.#forward(works, signal, evidence)
-    const turn = this.#turns.enter(signal)
-    if (turn !== undefined) await turn
     try {
-      return await this.#store.transaction(
-        async (tx) => {
-          const handled = await this.#handle(tx, source, works, evidence)
-          tx.afterCommit(() => {
-            committed = handled
-          })
-          return handled
-        },
-        { signal, timeoutMs, isolation, application: true },
+      return await runApplicationCode(
+        { turns: [this.#turns], signal, timeoutMs, evidence },
+        ({ limits, call }) =>
+          this.#store.transaction(
+            async (tx) => {
+              const handled = await this.#handle(tx, source, works, evidence, call)
+              tx.afterCommit(() => {
+                committed = handled
+              })
+              return handled
+            },
+            { ...limits, signal, isolation },
+          ),
       )
     } catch (error) {
       if (isHoldfastError(error, 'AFTER_COMMIT_FAILED') && committed !== undefined) {
@@ -86,8 +80,6 @@ export class Attempts {
         return committed
       }
       throw error
-    } finally {
-      this.#turns.leave()
     }
   }
 
@@ -107,8 +99,9 @@ export class Attempts {
     source: MessageSource,
     works: readonly Work[],
     evidence: Evidence,
+    call: Supervisor['call'],
   ): Promise<number> {
-    const { group } = this.#options
+    const { group, handler, batchHandler } = this.#options
     const { singleWriter } = this.#store.dialect
     const [first] = works as [Work]
     const pending = pendingRowsOf(works)
@@ -124,7 +117,12 @@ export class Attempts {
     evidence.hasBegun = true
     if (fresh.length > 0) {
       const received = fresh.map(({ message }) => receive(message, this.#options))
-      await this.#call(tx, received, first.attempt, evidence)
+      const context = { signal: tx.signal, attempt: first.attempt }
+      await call([tx], () =>
+        handler === undefined
+          ? batchHandler?.(tx, received, context)
+          : handler(tx, received[0] as ReceivedMessage, context),
+      )
       if (source.deadKeys.size > 0 || first.retried !== undefined)
         await markOvertaken(tx, group, source.deadKeys, fresh)
     }
@@ -161,39 +159,5 @@ export class Attempts {
       ).first,
     )
     return works.filter((work) => unseen.delete(work.message.id))
-  }
-
-  async #call(
-    tx: BegunTransaction,
-    messages: readonly ReceivedMessage[],
-    attempt: number,
-    evidence: Evidence,
-  ): Promise<void> {
-    const { handler, batchHandler } = this.#options
-    const context = { signal: tx.signal, attempt }
-    const scope = tx as OwnScope
-    this.#open.set(scope, false)
-    this.#pings ??= asBackgroundWork(() => this.#pingLater())
-    try {
-      await (handler === undefined
-        ? batchHandler?.(tx, messages, context)
-        : handler(tx, messages[0] as ReceivedMessage, context))
-    } catch (error) {
-      evidence.connection = { lost: await scope.ping() }
-      throw error
-    } finally {
-      this.#open.delete(scope)
-    }
-  }
-
-  #pingLater(): Alarm {
-    return after(this.#life.clock, PING_MS / 2, () => {
-      for (const [scope, isDue] of this.#open) {
-        this.#open.set(scope, !isDue)
-        if (scope.hasEnded) this.#open.delete(scope)
-        else if (isDue) void scope.ping()
-      }
-      this.#pings = this.#open.size > 0 ? this.#pingLater() : undefined
-    })
   }
 }

@@ -1,5 +1,6 @@
 import { aborted } from '../../core/time/abort.ts'
 import { deferred } from '../../core/time/deferred.ts'
+import { maxCallbackConnections } from '../../primitives/callback/pool-turns.ts'
 import { uniqueOwner } from '../../primitives/lease/owner.ts'
 import { runPartitions } from '../../primitives/lease/run-partitions.ts'
 import { type Background, BackgroundPart, type Life } from '../../primitives/worker/background.ts'
@@ -8,7 +9,6 @@ import { PrioritySemaphore } from '../../store/priority-semaphore.ts'
 import type { Store } from '../../store/store.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
 import { retryDeadLetters } from './dead-letter-retries.ts'
-import { maxHandlerConnections } from './handler-turns.ts'
 import type { MessageSource } from './message-source.ts'
 import { ConsumerPartition } from './partition.ts'
 import { HandlerRunner, type HandlerTotals } from './runner.ts'
@@ -107,9 +107,7 @@ class ConsumerRun {
     this.#store = store
     this.#options = options
     this.scheduler = new MessageScheduler(life, runner, options)
-    const handlers = store.dialect.singleWriter
-      ? 1
-      : Math.min(options.concurrency, maxHandlerConnections(store))
+    const handlers = Math.min(options.concurrency, maxCallbackConnections(store))
     this.#parkingTurns = new PrioritySemaphore(Math.max(1, Math.floor(handlers / 2)))
   }
 

@@ -1,6 +1,7 @@
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { errorJson } from '../../core/error-record.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { blame, type Evidence, LOSSES_MAX } from '../../primitives/callback/blame.ts'
 import type { Activity, Life } from '../../primitives/worker/background.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { assertPending, claim } from '../queue/claim.ts'
@@ -12,7 +13,6 @@ import { idempotencyRecordOf } from './handle.ts'
 import { holdLease } from './hold-lease.ts'
 import type { MessageSource } from './message-source.ts'
 import { deleteParked } from './parked-rows.ts'
-import { blame, type Evidence, LOSSES_MAX } from './retry-policy.ts'
 import { type DeadLetterRetry, type Disposition, pendingRowsOf, type Work } from './work.ts'
 
 export interface HandlerTotals {
@@ -88,6 +88,7 @@ export class HandlerRunner {
       // A failed batch does not use up an attempt. Setting `counted` keeps these messages out of further
       // batches.
       for (const work of works) work.counted = true
+      if (isHoldfastError(error, 'TRANSACTION_ENDED')) for (const work of works) work.abandoned = error
       // After a lost reply or a takeover, the messages may be finished. Their handler must not run again.
       return (await this.#probe(source, works[0] as Work)) === 'lost'
         ? { kind: 'dropped' }
@@ -137,8 +138,12 @@ export class HandlerRunner {
     evidence: Evidence,
   ): Promise<Disposition> {
     const { retry, onFailure } = this.#options
-    const isInvalid = isHoldfastError(error, 'MESSAGE_INVALID') && !source.signal.aborted
-    const cause = isInvalid ? 'message' : await this.#findCause(source, work, error, evidence)
+    const isInvalid =
+      (isHoldfastError(error, 'MESSAGE_INVALID') || isHoldfastError(error, 'TRANSACTION_ENDED')) &&
+      !source.signal.aborted
+    // The handler must not run again, even if the dead letter cannot be stored now.
+    if (isHoldfastError(error, 'TRANSACTION_ENDED')) work.abandoned = error
+    const cause = isInvalid ? 'callback' : await this.#findCause(source, work, error, evidence)
     if (cause === 'lost') return { kind: 'dropped' }
     if (cause === 'store') return this.#waitForStore(source, work, error)
     if (isInvalid || work.attempt >= retry.maxAttempts) return this.#storeDeadLetter(source, work, error)
@@ -154,18 +159,18 @@ export class HandlerRunner {
     return { kind: onFailure === 'skip' ? 'aside' : 'wait', waitMs }
   }
 
-  /** Only a failure with the cause `message` counts as an attempt. */
+  /** Only a failure with the cause `callback` counts as an attempt. */
   async #findCause(
     source: MessageSource,
     work: Work,
     error: unknown,
     evidence: Evidence,
-  ): Promise<'message' | 'store' | 'lost'> {
+  ): Promise<'callback' | 'store' | 'lost'> {
     const probed = await this.#probe(source, work)
     const cause = probed === 'working' ? blame(error, evidence) : probed
     work.losses = cause === 'connection' ? work.losses + 1 : 0
     if (cause !== 'connection') return cause
-    return work.losses >= LOSSES_MAX ? 'message' : 'store'
+    return work.losses >= LOSSES_MAX ? 'callback' : 'store'
   }
 
   /**

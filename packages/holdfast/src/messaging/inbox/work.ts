@@ -15,8 +15,8 @@ export interface Work {
   attempt: number
   /** The last error in this process. If the message is parked, the error is stored for operators. */
   error: string | null
-  /** The last error of a parked message that an operator has made a dead letter. Its handler does not run. */
-  readonly abandoned?: Error | undefined
+  /** Set if an operator has given the message up, or its handler has ended the transaction. It does not run again. */
+  abandoned?: Error | undefined
   /** Consecutive failures of the store. */
   storeFailures: number
   /** Consecutive attempts that lost their connection although the store was working. */

@@ -4,7 +4,7 @@ import type { LeaseRef } from './lease.ts'
 
 /**
  * Releases a lease and raises its epoch to `seen`, so that the next holder gets a higher epoch. Returns false
- * and changes nothing if `owner` does not hold the lease under `epoch`.
+ * and changes nothing if `owner` does not hold the lease under `epoch`, or if `seen` is implausible.
  *
  * This is needed after a restore or failover, when the store can issue old epochs again. Other databases
  * would refuse those epochs as stale.
@@ -15,6 +15,7 @@ export async function raiseEpoch(
   seen: bigint,
   bounds: { readonly timeoutMs?: number; readonly signal?: AbortSignal } = {},
 ): Promise<boolean> {
+  if (!isPlausibleEpoch(epoch, seen)) return false
   const changed = await store.transaction(
     (tx) =>
       tx.execute(
@@ -25,4 +26,12 @@ export async function raiseEpoch(
     { isolation: 'read-committed', urgent: true, ...bounds },
   )
   return changed === 1
+}
+
+/** No restore loses more takeovers than this. A number near 2^63 would make the lease overflow for good. */
+const LOST_EPOCHS_MAX = 1_000_000n
+
+/** Checks an epoch that another service or a broker claims to have seen. */
+export function isPlausibleEpoch(own: bigint, seen: bigint): boolean {
+  return seen >= own && seen <= own + LOST_EPOCHS_MAX
 }

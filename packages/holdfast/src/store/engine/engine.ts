@@ -137,6 +137,13 @@ export interface Session extends Statements {
    * if the transaction has not begun, or is not idle.
    */
   ping?(): Promise<unknown>
+  /**
+   * Checks that the callback has not ended the transaction and, if `mustCommit` is set, that it can commit. Needed
+   * only if the session cannot refuse every COMMIT and ROLLBACK.
+   */
+  verify?(mustCommit: boolean): Promise<void>
+  /** Set if the callback has ended the transaction. This error replaces all others. */
+  readonly endedByCallback?: Error | undefined
   /** Returns a guarded view of the connection, for a database library. */
   lend?(borrowed: BorrowedClient): object
   /** If the last statement of a database library failed, this is its error as a HoldfastError. */

@@ -2,7 +2,7 @@
 
 import { checkArguments } from '../../core/validation/arguments.ts'
 import type { Store, Transaction } from '../store.ts'
-import { enclosingScope } from '../transaction/enclosing-scope.ts'
+import { enclosingScopes } from '../transaction/enclosing-scope.ts'
 import type { Scope } from '../transaction/scope.ts'
 import { engineOf } from './engine-of.ts'
 
@@ -15,16 +15,15 @@ export function applicationTx<Tx>(tx: Transaction): Tx {
 }
 
 /**
- * A second transaction inside a callback would commit even if the callback's transaction rolls back.
+ * A second transaction inside a callback would commit even if the callback's transaction rolls back. Every
+ * public write without `tx` passes this check, except for locks and ids, which must outlast a rollback.
  * @throws CONFIG_INVALID inside a callback on the same database
  */
 export function refuseNesting(subject: string, store: Store): void {
-  const outer = enclosingScope()?.store
   const databaseOf = (one: Store) => engineOf(one)?.library?.root ?? one
   checkArguments(
     subject,
-    outer === undefined ||
-      databaseOf(outer) !== databaseOf(store) ||
+    enclosingScopes().every((outer) => databaseOf(outer.store) !== databaseOf(store)) ||
       'a transaction is already open here; use the tx of the enclosing callback',
   )
 }

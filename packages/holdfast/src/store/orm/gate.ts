@@ -19,7 +19,7 @@ import { HoldfastError } from '../../core/errors/errors.ts'
 import { systemClock } from '../../core/time/clock.ts'
 import { within } from '../../core/time/timer.ts'
 import type { StatementPromise } from '../engine/statement-promise.ts'
-import type { Control } from '../sql/control.ts'
+import { type Control, endsTransaction } from '../sql/control.ts'
 
 /**
  * Limits how long COMMIT waits for unfinished Holdfast calls. This prevents a deadlock if the application
@@ -45,6 +45,8 @@ export class CommitGate {
   ends = 0
   /** The Holdfast calls in this transaction that are still running or have failed. */
   readonly calls = new Set<GateCall>()
+  /** Set while Holdfast's own transaction runs a callback. Answers a statement that would end the transaction. */
+  refuseEnd: (() => Promise<never>) | undefined
   #hooks: (() => void)[] = []
   #held: Promise<unknown> | undefined
   #tail: Promise<unknown> | undefined
@@ -73,6 +75,7 @@ export class CommitGate {
 
   /** Returns true if the library's statement can be sent immediately. If not, send it through `pass`. */
   tryPass(control: Control | undefined): boolean {
+    if (this.refuseEnd !== undefined && endsTransaction(control)) return false
     if (control === undefined) return this.#held === undefined || this.#hasCallback()
     if (this.#held !== undefined || this.#hasRolledBack || this.calls.size + this.#hooks.length > 0)
       return false
@@ -85,6 +88,7 @@ export class CommitGate {
     send: () => Promise<unknown>,
     rollBack: () => Promise<unknown>,
   ): Promise<unknown> {
+    if (this.refuseEnd !== undefined && endsTransaction(control)) return this.refuseEnd()
     const kind = control?.kind
     if (this.#held !== undefined && (kind === 'begin' || !this.#hasCallback()))
       return this.#held.then(() => this.pass(control, send, rollBack))

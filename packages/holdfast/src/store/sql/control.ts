@@ -8,6 +8,8 @@ export interface Control {
   readonly name?: string | undefined
   /** True if more commands follow or precede this one, as in `commit; begin` or `commit and chain`. */
   readonly hasMore?: boolean
+  /** Set if one of the following commands is COMMIT or ROLLBACK. */
+  readonly endsLater?: true
 }
 
 const KINDS: readonly (readonly [Control['kind'], RegExp])[] = [
@@ -37,13 +39,19 @@ export function controlOf(text: unknown, dialect: DialectName): Control | undefi
   if (WITH_BODY.test(bare)) return undefined
   const statements = bare.split(';').filter((statement) => statement.trim() !== '')
   const hasMore = statements.length > 1 || /\band\s+chain\b/i.test(bare)
-  for (const statement of statements) {
+  for (const [i, statement] of statements.entries()) {
     for (const [kind, pattern] of KINDS) {
       const match = pattern.exec(statement)
-      if (match !== null) return { kind, name: match[1]?.toLowerCase(), hasMore }
+      if (match === null) continue
+      const endsLater = statements.slice(i + 1).some((later) => endsTransaction(controlOf(later, dialect)))
+      return { kind, name: match[1]?.toLowerCase(), hasMore, ...(endsLater && { endsLater }) }
     }
   }
   return undefined
+}
+
+export function endsTransaction(control: Control | undefined): boolean {
+  return control?.kind === 'commit' || control?.kind === 'rollback' || control?.endsLater === true
 }
 
 /** Returns whether a statement produces rows. Some drivers have separate methods for rows and row counts. */

@@ -1,17 +1,16 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { OwnScope } from './own-scope.ts'
 
-const callbacks = new AsyncLocalStorage<OwnScope | undefined>()
+const callbacks = new AsyncLocalStorage<readonly OwnScope[] | undefined>()
 
 /**
- * Runs the callback of `scope`, so that `enclosingScope` finds it. Pass undefined for Holdfast's own work.
+ * Runs the callback of `scopes`, so that `enclosingScopes` finds them. Pass undefined for Holdfast's own work.
  */
-export function runAsCallbackOf<T>(scope: OwnScope | undefined, run: () => T): T {
-  return callbacks.getStore() === scope ? run() : callbacks.run(scope, run)
+export function runAsCallbackOf<T>(scopes: readonly OwnScope[] | undefined, run: () => T): T {
+  return callbacks.getStore() === scopes ? run() : callbacks.run(scopes, run)
 }
 
-/** Returns the open transaction whose callback has led to this call. */
-export function enclosingScope(): OwnScope | undefined {
-  const scope = callbacks.getStore()
-  return scope?.hasEnded ? undefined : scope
+/** Returns the open transactions whose callbacks have led to this call, on any database. */
+export function enclosingScopes(): OwnScope[] {
+  return callbacks.getStore()?.filter((scope) => !scope.hasEnded) ?? []
 }

@@ -92,6 +92,11 @@ export class OwnScope extends Scope implements ClientOwner {
     return this.#pinging
   }
 
+  /** See `Session.verify`. */
+  verify(mustCommit: boolean): Promise<void> | undefined {
+    return this.hasEnded ? undefined : this.#session.verify?.(mustCommit)
+  }
+
   override get busy(): boolean {
     return super.busy || (this.#inner?.busy ?? false)
   }

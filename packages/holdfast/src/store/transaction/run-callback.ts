@@ -11,7 +11,7 @@ import type { Deadline } from '../engine/deadline.ts'
 import type { Engine, Session } from '../engine/engine.ts'
 import type { Store, TransactionOptions } from '../store.ts'
 import { awaitReply, isLateReply } from './await-reply.ts'
-import { runAsCallbackOf } from './enclosing-scope.ts'
+import { enclosingScopes, runAsCallbackOf } from './enclosing-scope.ts'
 import { isRetriable } from './is-retriable.ts'
 import { OwnScope } from './own-scope.ts'
 
@@ -57,7 +57,8 @@ export async function runCallback<T>(
   const session = beginning instanceof Promise ? await awaitSession(beginning, deadline) : beginning
   const scope = new OwnScope(store, session, attempt, deadline)
   try {
-    const run = () => runAsCallbackOf(scope, () => work(scope, session))
+    const scopes = application ? [...enclosingScopes(), scope] : undefined
+    const run = () => runAsCallbackOf(scopes, () => work(scope, session))
     const running = application ? (engine.library?.enter(scope, session, run) ?? run()) : work(scope, session)
     const result = await deadline.race(running)
     deadline.throwIfFired()
@@ -70,7 +71,7 @@ export async function runCallback<T>(
     const error = isStoreFailure && !deadline.fired ? lentFailure : thrown
     scope.end()
     await rollBackAndRelease(session, scope, error)
-    throw error
+    throw session.endedByCallback ?? error
   }
 }
 

@@ -131,6 +131,7 @@ export function createParticipant(store: Store, name: string, retentionMs = STEP
       tx.beforeCommit(storeResults, { scope, id: call.saga, phase: stepRowKey(call.step, call.phase), text })
       return { kind: 'done', result: decodeResult(text) as Result }
     } catch (error) {
+      if (isHoldfastError(error, 'TRANSACTION_ENDED')) throw error // the rows may have committed with the work
       // Delete the step's rows, because the caller might catch the error and commit. If the transaction has
       // already failed, the delete fails too. That is harmless, because the rows cannot commit.
       await deleteStepRows(tx, scope, call, inserted).catch(() => {})

@@ -14,6 +14,7 @@ import type { RunOptions } from '../two-phase/options.ts'
 import type { TwoPhase } from '../two-phase/two-phase.ts'
 import type { RetryPolicy } from './attempts/retry-policy.ts'
 import type { AttemptContext } from './attempts/single-attempt.ts'
+import type { Guard } from './journal/journal-statements.ts'
 
 /** A saga definition, as the engine needs it: a named durable function and its checked options. */
 export interface AnySaga {
@@ -211,7 +212,11 @@ export interface CommandTopic<Events extends Schemas> {
 
 /** A result of `defineSagaReplies`. */
 export interface ReplyTopic {
-  readonly [INTERNALS]: { readonly replyTopic: string }
+  readonly [INTERNALS]: {
+    readonly replyTopic: string
+    /** See replies-in-transit.ts. */
+    collect?(caller: string, guard: Guard, lateMs: number): Promise<void>
+  }
 }
 
 type EventOf<Events extends Schemas> = {
@@ -275,7 +280,8 @@ interface Common<Self> {
    */
   sleep(name: string, ms: number): Promise<void>
   /**
-   * Waits for `handle.signal(name, payload)`; each signal is received once, in order.
+   * Waits for `handle.signal(name, payload)`; each signal is received once, in order. A signal that does not
+   * fit `schema` is set aside for an operator to see, and the wait continues.
    * @throws WAIT_TIMEOUT after `timeoutMs`
    * @example
    * ```ts
@@ -367,7 +373,7 @@ export interface SagaContext<Tx = OwnTransaction> extends Common<SagaContext<Tx>
    *
    * After a crash, the next attempt resolves the transactions that were left prepared. You must still run
    * the coordinator's `recovery`, because there may be no further attempt, or a participant may be down. An
-   * attempt must reach its decision within `timeoutMs` or 30 s, whichever is shorter.
+   * attempt must reach its decision within `timeoutMs`.
    * @throws SAGA_STEP_FAILED if the step fails permanently
    * @example
    * ```ts

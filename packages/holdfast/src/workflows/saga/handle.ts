@@ -5,11 +5,12 @@ import { throwIfAborted } from '../../core/time/abort.ts'
 import { checkArguments, isName } from '../../core/validation/arguments.ts'
 import { decodeResult } from '../../core/validation/codec.ts'
 import { abortSignal, resolveOptions, storedName, valueThat } from '../../core/validation/option-schemas.ts'
+import { refuseNesting } from '../../store/orm/application-tx.ts'
 import { callIn, wakeAfter } from '../../store/orm/call-in.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { AnyTransaction, Store, Transaction } from '../../store/store.ts'
 import type { SagaEnd, SagaState } from './journal/rows.ts'
-import { insertSignal, requestCancel } from './journal/signals.ts'
+import { insertSignal, isSaga, requestCancel } from './journal/signals.ts'
 import { encodeSagaValue } from './journal/value.ts'
 import { wakeRunners } from './local-runners.ts'
 import { awaitResult } from './results.ts'
@@ -25,7 +26,7 @@ export interface SagaHandle<Output = unknown, Tx = AnyTransaction> {
    * continues, and `result` can be called again.
    * @example
    * ```ts
-   * const receipt = await checkout.get(order.id).result({ signal: AbortSignal.timeout(5_000) })
+   * const receipt = await checkout.get(`checkout-${order.id}`).result({ signal: AbortSignal.timeout(5_000) })
    * ```
    */
   result(options?: { readonly signal?: AbortSignal }): Promise<Output>
@@ -34,7 +35,7 @@ export interface SagaHandle<Output = unknown, Tx = AnyTransaction> {
    * @throws SAGA_NOT_FOUND if the saga does not exist
    * @example
    * ```ts
-   * const isStuck = (await checkout.get(order.id).state()) === 'stuck'
+   * const isStuck = (await checkout.get(`checkout-${order.id}`).state()) === 'stuck'
    * ```
    */
   state(): Promise<SagaState>
@@ -43,7 +44,7 @@ export interface SagaHandle<Output = unknown, Tx = AnyTransaction> {
    * if the saga has already ended.
    * @example
    * ```ts
-   * await checkout.get(order.id).cancel()
+   * await checkout.get(`checkout-${order.id}`).cancel()
    * ```
    */
   cancel(options?: { readonly tx?: Tx }): Promise<boolean>
@@ -52,7 +53,7 @@ export interface SagaHandle<Output = unknown, Tx = AnyTransaction> {
    * `id` are delivered only once. Returns false if the saga has already ended.
    * @example
    * ```ts
-   * await checkout.get(order.id).signal('approved', { by: 'ada' })
+   * await checkout.get(`checkout-${order.id}`).signal('approved', { by: 'ada' })
    * ```
    */
   signal(
@@ -67,7 +68,12 @@ const ResultOptions = v.object({ signal: v.optional(abortSignal) })
 const CancelOptions = v.object({ tx: transaction })
 const SignalOptions = v.object({ id: v.optional(storedName(400)), tx: transaction })
 
-export function sagaHandle<Output>(store: Store, id: string): SagaHandle<Output> {
+/** With `of`, the handle reaches only a saga of that definition. `isStarted` means that a start has checked the name. */
+export function sagaHandle<Output>(
+  store: Store,
+  id: string,
+  of?: { readonly name: string; readonly isStarted: boolean },
+): SagaHandle<Output> {
   /** Runs a change in the `given` transaction or a new transaction. Wakes local runners after the commit. */
   function change(
     subject: string,
@@ -78,7 +84,7 @@ export function sagaHandle<Output>(store: Store, id: string): SagaHandle<Output>
       const changed = await work(tx)
       if (
         !changed &&
-        (await tx.query(sql`select 1 from ${store.table('saga')} where id = ${id}`)).length === 0
+        (await tx.query(sql`select 1 from ${store.table('saga')} where ${isSaga(id, of?.name)}`)).length === 0
       )
         throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
       wakeAfter(tx, () => wakeRunners(store))
@@ -86,6 +92,7 @@ export function sagaHandle<Output>(store: Store, id: string): SagaHandle<Output>
     }
     async function inNewTransaction(): Promise<boolean> {
       const work = prepare()
+      refuseNesting(subject, store)
       return store.transaction((tx) => apply(tx, work))
     }
     return given === undefined ? inNewTransaction() : callIn(given, { subject, store }, apply)
@@ -96,11 +103,14 @@ export function sagaHandle<Output>(store: Store, id: string): SagaHandle<Output>
     async result(options = {}) {
       const { signal } = resolveOptions('saga.result', ResultOptions, options)
       throwIfAborted(signal)
-      return outputOrThrow<Output>(id, await awaitResult(store, id, signal))
+      return outputOrThrow<Output>(
+        id,
+        await awaitResult(store, id, signal, of?.isStarted ? undefined : of?.name),
+      )
     },
     async state() {
       const [row] = await store.read<{ state: SagaState }>(
-        sql`select state from ${store.table('saga')} where id = ${id}`,
+        sql`select state from ${store.table('saga')} where ${isSaga(id, of?.name)}`,
       )
       if (row === undefined) throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
       return row.state
@@ -108,7 +118,7 @@ export function sagaHandle<Output>(store: Store, id: string): SagaHandle<Output>
     cancel: (options = {}) =>
       change('saga.cancel', options?.tx, () => {
         resolveOptions('saga.cancel', CancelOptions, options)
-        return (tx) => requestCancel(tx, id)
+        return (tx) => requestCancel(tx, id, of?.name)
       }),
     signal: (name, payload, options = {}) =>
       change('saga.signal', options?.tx, () => {
@@ -119,7 +129,13 @@ export function sagaHandle<Output>(store: Store, id: string): SagaHandle<Output>
           typeof name !== 'string' || !name.startsWith('/') || 'the name must not begin with "/"',
         )
         const text = encodeSagaValue(`signal "${name}"`, payload)
-        const signal = { sagaId: id, name, payload: text, ...(signalId !== undefined && { id: signalId }) }
+        const signal = {
+          sagaId: id,
+          sagaName: of?.name,
+          name,
+          payload: text,
+          ...(signalId !== undefined && { id: signalId }),
+        }
         return (tx) => insertSignal(tx, signal)
       }),
   }

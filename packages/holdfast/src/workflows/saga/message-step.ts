@@ -100,7 +100,7 @@ export function replyMessage(replyTo: string, reply: unknown): OutboundMessage {
  */
 export async function deliverReply(
   tx: Transaction,
-  message: Pick<Message, 'headers' | 'id'> & { readonly payload: unknown },
+  message: Pick<Message, 'headers' | 'id'> & { readonly payload: unknown; readonly publishedAtMs?: number },
 ): Promise<boolean> {
   const { saga, step } = readSagaHeaders('a reply to a saga', message.headers)
   const { type, data } = (message.payload ?? {}) as { type?: unknown; data?: unknown }
@@ -110,6 +110,7 @@ export async function deliverReply(
   )
   return insertReply(tx, saga, step, {
     id: message.id,
+    sentAtMs: message.publishedAtMs,
     payload: encodeSagaResult('a reply', reviveResult(data)),
   })
 }

@@ -15,6 +15,8 @@ const OUTAGE_MAX_MS = 30_000
 const OUTAGE_CODES: ReadonlySet<string> = new Set(['STORE_UNAVAILABLE', 'STORE_BUSY', 'TRANSACTION_TIMEOUT'])
 
 interface Caller {
+  /** The name that the saga must have, until a poll has checked it. */
+  expectedName: string | undefined
   resolve(end: SagaEnd): void
   reject(error: unknown): void
 }
@@ -25,15 +27,21 @@ const polls = new WeakMap<Store, ResultPoll>()
  * Resolves when the saga has ended or is stuck.
  * @throws SAGA_NOT_FOUND, the error of a poll that keeps failing, the signal's reason
  */
-export function awaitResult(store: Store, id: string, signal: AbortSignal | undefined): Promise<SagaEnd> {
+export function awaitResult(
+  store: Store,
+  id: string,
+  signal: AbortSignal | undefined,
+  expectedName?: string,
+): Promise<SagaEnd> {
   const poll = polls.get(store) ?? new ResultPoll(store)
   polls.set(store, poll)
-  return poll.wait(id, signal)
+  return poll.wait(id, signal, expectedName)
 }
 
 /** A runner in this process reports the end of a saga, so that its callers need no poll. */
 export function announceResult(store: Store, id: string, end: SagaEnd): void {
-  for (const caller of polls.get(store)?.callers.get(id) ?? []) caller.resolve(end)
+  for (const caller of polls.get(store)?.callers.get(id) ?? [])
+    if (caller.expectedName === undefined) caller.resolve(end)
 }
 
 class ResultPoll {
@@ -48,7 +56,7 @@ class ResultPoll {
     this.#store = store
   }
 
-  wait(id: string, signal: AbortSignal | undefined): Promise<SagaEnd> {
+  wait(id: string, signal: AbortSignal | undefined, expectedName?: string): Promise<SagaEnd> {
     return new Promise((resolve, reject) => {
       const callers = this.callers.get(id) ?? new Set()
       const leaving =
@@ -59,7 +67,7 @@ class ResultPoll {
           if (this.callers.size === 0) this.#wakeup.notify() // lets the process exit
           settle(value)
         }
-      const caller: Caller = { resolve: leaving(resolve), reject: leaving(reject) }
+      const caller: Caller = { expectedName, resolve: leaving(resolve), reject: leaving(reject) }
       const onAbort = (): void => caller.reject(signal?.reason)
       signal?.addEventListener('abort', onAbort, { once: true })
       this.callers.set(id, callers.add(caller))
@@ -72,6 +80,7 @@ class ResultPoll {
   }
 
   #isLocal(id: string): boolean {
+    for (const { expectedName } of this.callers.get(id) ?? []) if (expectedName !== undefined) return false
     for (const runner of runnersOf(this.#store)) if (runner.has(id)) return true
     return false
   }
@@ -96,16 +105,18 @@ class ResultPoll {
     const store = this.#store
     const asked = ids.flatMap((id) => [...(this.callers.get(id) ?? [])].map((caller) => ({ id, caller })))
     try {
-      const rows = await store.read<SagaEnd & { id: string }>(
-        sql`select id, state, output, case when state not in ('running', 'compensating') then reason end as reason
+      const rows = await store.read<SagaEnd & { id: string; name: string }>(
+        sql`select id, name, state, output, case when state not in ('running', 'compensating') then reason end as reason
           from ${store.table('saga')} where ${store.dialect.isOneOf(sql`id`, 'text', ids)}`,
       )
       this.#outageStartMs = undefined
       const found = new Map(rows.map((row) => [row.id, row]))
       for (const { id, caller } of asked) {
         const row = found.get(id)
-        if (row === undefined) caller.reject(new HoldfastError('SAGA_NOT_FOUND', { sagaId: id }))
+        if (row === undefined || row.name !== (caller.expectedName ?? row.name))
+          caller.reject(new HoldfastError('SAGA_NOT_FOUND', { sagaId: id }))
         else if (row.state !== 'running' && row.state !== 'compensating') caller.resolve(row)
+        else caller.expectedName = undefined
       }
     } catch (error) {
       if (!this.#isBriefOutage(error)) for (const { caller } of asked) caller.reject(error)

@@ -1,3 +1,4 @@
+import { AsyncLocalStorage } from 'node:async_hooks'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { type StoreKind, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
@@ -172,10 +173,11 @@ describe('a debounced start and a runner on postgres', () => {
   it('runs other keys while a start is uncommitted, and then runs its input', async () => {
     const { hf, ran, index, worker } = await setUp('postgres', 1)
     await index.start(hf, 'a1')
+    const outside = AsyncLocalStorage.snapshot()
     await hf.transaction(async (tx) => {
       await index.start(tx, 'a2')
       await worker.start()
-      await index.run('b1')
+      await outside(() => index.run('b1'))
     })
     await until(() => ran.length === 2)
     expect(ran).toEqual(['b1', 'a2'])

@@ -1,19 +1,20 @@
 import * as v from 'valibot'
 import { expect, it } from 'vitest'
 import { backoffMs } from '../../../src/core/time/backoff.ts'
-import { blame, consumerRetryOption, type Evidence } from '../../../src/messaging/inbox/retry-policy.ts'
+import { consumerRetryOption } from '../../../src/messaging/inbox/retry-policy.ts'
+import { blame, type Evidence } from '../../../src/primitives/callback/blame.ts'
 
 const coded = (code: string, cause?: Error) => Object.assign(new Error(code, { cause }), { code })
 const lost = coded('STORE_UNAVAILABLE')
 
 it.each<[string, unknown, Evidence, string]>([
   ['a time-out before the handler', coded('TRANSACTION_TIMEOUT'), { hasBegun: false }, 'store'],
-  ['a time-out in the handler', coded('TRANSACTION_TIMEOUT'), { hasBegun: true }, 'message'],
-  ['an outage of another database', lost, { hasBegun: true, connection: { lost: undefined } }, 'message'],
+  ['a time-out in the handler', coded('TRANSACTION_TIMEOUT'), { hasBegun: true }, 'callback'],
+  ['an outage of another database', lost, { hasBegun: true, connection: { lost: undefined } }, 'callback'],
   ['any error on a lost connection', new Error('no'), { hasBegun: true, connection: { lost } }, 'connection'],
   ['a lost reply to COMMIT', coded('COMMIT_UNKNOWN'), { hasBegun: true }, 'connection'],
-  ['a deferred constraint', coded('CONSTRAINT_VIOLATED'), { hasBegun: true }, 'message'],
-  ['a time limit of the server', coded('STORE_UNAVAILABLE', coded('25P04')), { hasBegun: true }, 'message'],
+  ['a deferred constraint', coded('CONSTRAINT_VIOLATED'), { hasBegun: true }, 'callback'],
+  ['a time limit of the server', coded('STORE_UNAVAILABLE', coded('25P04')), { hasBegun: true }, 'callback'],
 ])('blames %s correctly', (_title, error, evidence, cause) => {
   expect(blame(error, evidence)).toBe(cause)
 })

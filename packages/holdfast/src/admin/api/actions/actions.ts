@@ -14,6 +14,7 @@
 
 import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
 import { checkArguments } from '../../../core/validation/arguments.ts'
+import { refuseNesting } from '../../../store/orm/application-tx.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import type { ActionBatch, ActionPlan, ActionReport, ActionRequest, ItemResult } from '../model.ts'
@@ -67,6 +68,7 @@ export async function actOnBatch(
   actor: string,
 ): Promise<ActionBatch> {
   const { store } = context
+  refuseNesting('admin.act', store)
   for (;;) {
     const row = await readPlan(store, plan, actor)
     if (row.selection === null) return { results: [], totals: JSON.parse(row.totals), isDone: true }
@@ -107,6 +109,7 @@ export async function runAction(
   { actor, dryRun, maxItems = 1_000_000 }: RunOptions,
 ): Promise<ActionReport> {
   const { store } = context
+  if (!dryRun) refuseNesting('admin.run', store)
   const targets = targetsOf(context, request, actor)
   const { selection, isCut, refused, warned } = await select(
     targets,

@@ -85,6 +85,8 @@ export interface SagaDetailsView extends SagaSummary {
     readonly name: string
     readonly sentAtMs: number
     readonly received: boolean
+    /** Set if the signal was set aside, because it does not fit the schema of `s.receive`. */
+    readonly refusal?: string
     readonly payload: Content | null
   }[]
   readonly nowMs: number

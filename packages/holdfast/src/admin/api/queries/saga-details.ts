@@ -110,6 +110,8 @@ async function readJournal(
       name: signal.name,
       sentAtMs: Number(signal.sent_at_ms),
       received: isReceived(signal),
+      ...(signal.refusal !== null &&
+        !isReceived(signal) && { refusal: toReason(reader, signal.refusal, summary.name) }),
       payload: content('signal', signal.payload),
     })),
     nowMs: reader.nowMs,
@@ -173,8 +175,14 @@ function readLastCalls(reader: BoundedReader, { incarnation }: DetailsRow): Prom
 /** Reads a saga's newest signals. `+ 0` keeps the planner from scanning all signals in primary key order. */
 function readLastSignals(reader: BoundedReader, id: string) {
   const { store } = reader
-  return store.read<{ id: string; name: string; sent_at_ms: unknown; payload: string | null }>(
-    sql`select id, name, sent_at_ms, ${limited('payload', limitOf(reader, RESULT_BYTES_MAX))} from ${store.table('saga_signal')}
+  return store.read<{
+    id: string
+    name: string
+    sent_at_ms: unknown
+    refusal: string | null
+    payload: string | null
+  }>(
+    sql`select id, name, sent_at_ms, refusal, ${limited('payload', limitOf(reader, RESULT_BYTES_MAX))} from ${store.table('saga_signal')}
       where incarnation = (select incarnation from ${store.table('saga')} where id = ${id}) and ${IS_APPLICATION_SIGNAL}
       order by number + 0 desc limit ${limitOf(reader, SIGNALS_MAX)}`,
   )

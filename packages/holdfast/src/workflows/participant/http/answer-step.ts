@@ -4,6 +4,7 @@ import type { Stored } from '../../../core/validation/codec.ts'
 import { encodeResult } from '../../../core/validation/codec.ts'
 import { readBody } from '../../../core/validation/read-body.ts'
 import { checkSchema, type StandardSchemaV1 } from '../../../core/validation/standard-schema.ts'
+import { runForRequest } from '../../../primitives/callback/run-application-code.ts'
 import { applicationTx } from '../../../store/orm/application-tx.ts'
 import type { BegunTransaction } from '../../../store/store.ts'
 import type { Participant, StepContext } from '../participant.ts'
@@ -85,12 +86,13 @@ async function performRequest(participant: Participant, step: HttpStep, request:
     throw invalidCall(`this step does not have the phase "${call.phase}"`, { status: 404 })
   }
   const input = await readInput(step, call.phase, request)
-  return participant.transaction(
-    call,
-    async (tx, context) => handler(applicationTx(tx), input, context as StepContext<never>),
-    {
-      timeoutMs: step.timeoutMs ?? 10_000,
-    },
+  return runForRequest(participant.store, step.timeoutMs ?? 10_000, (supervisor) =>
+    participant.transaction(
+      call,
+      (tx, context) =>
+        supervisor.call([tx], () => handler(applicationTx(tx), input, context as StepContext<never>)),
+      supervisor.limits,
+    ),
   )
 }
 

@@ -176,6 +176,7 @@ function errorOf(
     const current = /^\d{1,19}$/.test(currentEpoch ?? '') ? BigInt(currentEpoch as string) : undefined
     return new HoldfastError('STALE_EPOCH', { subject: subject, presented: call.epoch, current })
   }
+  if (status === 500 && error?.code === 'TRANSACTION_ENDED') return new HoldfastError(error.code, undefined)
   const isRejection = status >= 400 && status < 500 && status !== 408 && status !== 429
   // Other 4xx responses can be retried, because they might come from a proxy during a deployment.
   if (isRejection && error?.code === 'STEP_INVALID')

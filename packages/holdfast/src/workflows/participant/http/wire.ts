@@ -136,6 +136,7 @@ export function answerOfError(error: unknown): {
     const { status = 400, issues } = error.details
     return { status, body: { error: { code, message, ...(issues && { issues }) } } }
   }
+  if (code === 'TRANSACTION_ENDED') return { status: 500, body: { error: { code, message } } }
   if (BUSY_CODES.has(code)) {
     return {
       status: 503,

@@ -2,6 +2,7 @@ import { silentLog } from '../../../core/diagnostics/log.ts'
 import { decodeResult } from '../../../core/validation/codec.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
+import { StepTransactions } from '../attempts/step-transactions.ts'
 import { contextOf } from '../calls/context-of.ts'
 import type { AnySaga } from '../definition.ts'
 import { Barriers } from '../execution/barriers.ts'
@@ -70,6 +71,7 @@ async function replay(
       guard: { partition: row.partition, owner: '', epoch: 0n },
       barriers: new Barriers([]),
       log: silentLog,
+      transactions: new StepTransactions(),
       parkDelayMs: 0,
       abandonTimeoutMs: 0,
       alwaysReplay: false,

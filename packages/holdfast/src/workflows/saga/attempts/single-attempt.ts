@@ -2,7 +2,7 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import { createHash } from 'node:crypto'
 import { channels } from '../../../core/diagnostics/channels.ts'
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
-import { HoldfastError } from '../../../core/errors/errors.ts'
+import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
 import { isNotApplied } from './retry-policy.ts'
 
 export interface AttemptContext {
@@ -111,7 +111,7 @@ export async function attemptOnce<T>(
     return value
   } catch (error) {
     const { aborted, reason } = controller.signal
-    if (!aborted || error instanceof AbortedError) throw error
+    if (!aborted || error instanceof AbortedError || isHoldfastError(error, 'TRANSACTION_ENDED')) throw error
     // Prefer an error with the outcome `not-applied`: it proves that the aborted attempt had no effect.
     throw error !== reason && isNotApplied(error) ? error : new AbortedError(reason, false)
   } finally {

@@ -73,7 +73,7 @@ export function callChild(
       lacksBarrier: false,
       keepsResult: compensate === false,
       phase: 'compensate',
-      compensate: async (context, result, row) => instead?.(context, result, row),
+      compensate: async (...given) => instead?.(...given),
       prepare: (row) => reverseChild(run, child, row, { reopens: compensate === true }),
     })
     row ??= await beginChild(branch, call, {

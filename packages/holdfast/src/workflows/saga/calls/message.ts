@@ -92,12 +92,18 @@ async function publishAndWait(
     const { timeoutMs } = reply ?? {}
     const signalName = `reply:${call.step}`
     const untilMs = timeoutMs === undefined ? null : row.beganAtMs + timeoutMs
+    const caller = row.caller ?? run.identity
+    const collect = async (dueMs: number) =>
+      reply?.on[INTERNALS].collect?.(caller, run.env.guard, run.env.nowMs() - dueMs)
+    run.mailbox.replySources.add(collect)
     try {
       const signal = await nextSignal(branch, call, signalName, untilMs, `the reply to "${call.step}"`)
       row = run.put(settledByReply(branch, row, signal, replyTimeoutError(call.step, message)))
     } catch (error) {
       run.put(settledAs(branch, row, 'failed', error)) // the branch was closed after the message was sent
       throw error
+    } finally {
+      run.mailbox.replySources.delete(collect)
     }
   }
   if (row.outcome === 'done')

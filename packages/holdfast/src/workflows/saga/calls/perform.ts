@@ -13,9 +13,11 @@
 import * as v from 'valibot'
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { errorJson } from '../../../core/error-record.ts'
+import { isHoldfastError } from '../../../core/errors/errors.ts'
 import { checkArguments, isObject, show } from '../../../core/validation/arguments.ts'
 import { decodeResult } from '../../../core/validation/codec.ts'
 import { durationMs, flag, resolveOptions } from '../../../core/validation/option-schemas.ts'
+import type { Supervisor } from '../../../primitives/callback/run-application-code.ts'
 import { takeAttempt } from '../attempts/late-attempts.ts'
 import {
   type ResolvedPolicy,
@@ -39,7 +41,7 @@ interface StepSpec extends Omit<Reversal, 'phase'> {
   readonly hash: string | null
   readonly doPolicy: ResolvedPolicy
   /** Runs one attempt. Returns the result, or `RecordedByAttempt` if the attempt wrote the row itself. */
-  attempt(context: AttemptContext, row: CallRow): Promise<unknown>
+  attempt(context: AttemptContext, row: CallRow, supervisor: Supervisor): Promise<unknown>
   /**
    * Prevents all further attempts from committing, and returns the final row. If an attempt has already
    * committed, the row contains its result. Set only for transactions on the journal's store.
@@ -196,20 +198,24 @@ async function attemptUntilSettled(
   const phase: AttemptPhase = row.kind === 'tcc' ? 'try' : 'do'
   const bounds = {
     policy: spec.doPolicy,
+    stores: spec.stores,
     timeoutMs: spec.timeoutMs,
     signal: isPivot ? NEVER_ABORTED : branch.signal,
   }
   const attempted =
     (await awaitLateAttempt(branch, row)) ??
-    (await attemptWithRetries(run, row, phase, bounds, (context) => attemptAndEncode(spec, context, row)))
+    (await attemptWithRetries(run, row, phase, bounds, (context, supervisor) =>
+      attemptAndEncode(spec, context, row, supervisor),
+    ))
   const current = run.calls.get(position) ?? row
   if (attempted.kind === 'done') {
     const { value } = attempted
     if (value instanceof RecordedByAttempt) run.adopt(value.row)
     else run.put({ ...settledAs(branch, current, 'done'), result: value as string | null })
   } else if (
-    !branch.signal.aborted &&
-    (branch.forward || (isPivot && attempted.unknown) || attempted.error instanceof UnstorableResult)
+    isHoldfastError(attempted.error, 'TRANSACTION_ENDED') ||
+    (!branch.signal.aborted &&
+      (branch.forward || (isPivot && attempted.unknown) || attempted.error instanceof UnstorableResult))
   ) {
     // Leave the call unfinished, because an operator decides whether to retry it. A step with an unstorable
     // result has succeeded, and its compensation would not know what to reverse.
@@ -257,8 +263,13 @@ async function awaitLateAttempt(
   }
 }
 
-async function attemptAndEncode(spec: StepSpec, context: AttemptContext, row: CallRow): Promise<unknown> {
-  const value = await spec.attempt(context, row)
+async function attemptAndEncode(
+  spec: StepSpec,
+  context: AttemptContext,
+  row: CallRow,
+  supervisor: Supervisor,
+): Promise<unknown> {
+  const value = await spec.attempt(context, row, supervisor)
   return value instanceof RecordedByAttempt ? value : encodeStepResult(context.step, value)
 }
 

@@ -1,5 +1,6 @@
 import { checkArguments, isFunction } from '../../../core/validation/arguments.ts'
 import { INTERNALS } from '../../../core/validation/private-keys.ts'
+import type { Supervisor } from '../../../primitives/callback/run-application-code.ts'
 import { applicationTx } from '../../../store/orm/application-tx.ts'
 import type { BegunTransaction, Store } from '../../../store/store.ts'
 import { checkStepCall } from '../../participant/call-options.ts'
@@ -40,7 +41,7 @@ export function callTransaction(
       store !== undefined || 'on must be a result of holdfast(db)',
     )
     const work: TransactionFunction = async (tx, context) => given(applicationTx(tx), context)
-    const common = commonSpec(name, options, null, ['compensate', 'on'])
+    const common = { ...commonSpec(name, options, null, ['compensate', 'on']), stores: [store] }
     const compensate =
       options.compensate === undefined
         ? undefined
@@ -51,14 +52,16 @@ export function callTransaction(
       const barrier = run.env.barriers.of(store, run.row.name)
       return perform(branch, call, {
         ...common,
-        attempt: (context) => throughBarrier(barrier, { phase: 'do' }, context, () => work),
+        attempt: (context, _row, supervisor) =>
+          throughBarrier(barrier, { phase: 'do' }, context, supervisor, () => work),
         compensate:
           compensate &&
-          (async (context, _result, { outcome }) => {
+          (async (context, _result, { outcome }, supervisor) => {
             await throughBarrier(
               barrier,
               { phase: 'compensate', applied: outcome === 'done' },
               context,
+              supervisor,
               compensate,
             )
             return undefined
@@ -67,8 +70,8 @@ export function callTransaction(
     }
     return perform(branch, call, {
       ...common,
-      attempt: (context, row) =>
-        withRow(run, context, work, (value) => ({
+      attempt: (context, row, supervisor) =>
+        withRow(run, context, supervisor, work, (value) => ({
           ...settledAs(branch, run.calls.get(row.position) ?? row, 'done'),
           result: encodeSagaResult(`result of step "${row.step}"`, value),
           deliveryOrder: isAlone(run) ? run.timeline.nextOrder() : 0,
@@ -76,8 +79,8 @@ export function callTransaction(
       close: (refused) => close(run, refused),
       compensate:
         compensate &&
-        (async (context, result, { position }) => {
-          const recorded = await withRow(run, context, compensate(result), () =>
+        (async (context, result, { position }, supervisor) => {
+          const recorded = await withRow(run, context, supervisor, compensate(result), () =>
             finishedAs(run, position, 'compensated'),
           )
           return recorded.row
@@ -99,6 +102,7 @@ async function throughBarrier(
   barrier: Participant,
   call: Pick<StepCall, 'phase' | 'applied'>,
   context: AttemptContext,
+  supervisor: Supervisor,
   workFor: (result: unknown) => TransactionFunction,
 ): Promise<unknown> {
   const { caller: saga, step, epoch, signal } = context
@@ -107,10 +111,10 @@ async function throughBarrier(
   const { result } = await barrier.transaction(
     stepCall,
     async (tx, { forward }) => {
-      const value = await workFor(forward)(tx, context)
+      const value = await supervisor.call([tx], () => workFor(forward)(tx, context))
       return call.phase === 'do' ? value : undefined
     },
-    { signal },
+    { ...supervisor.limits, signal },
   )
   return result
 }
@@ -125,6 +129,7 @@ class TransactionConflict extends Error {}
 async function withRow(
   run: SagaRun,
   context: AttemptContext,
+  supervisor: Supervisor,
   work: TransactionFunction,
   rowOf: (value: unknown) => CallRow,
 ): Promise<RecordedByAttempt> {
@@ -141,7 +146,7 @@ async function withRow(
   try {
     await store.transaction(
       async (tx) => {
-        written = rowOf(await work(tx, context))
+        written = rowOf(await supervisor.call([tx], () => work(tx, context)))
         const outcome = await writeCall(tx, { ...run.writer.author, premises }, written)
         if (outcome === 'conflict') throw new TransactionConflict()
         if (outcome === 'stale') {
@@ -149,7 +154,7 @@ async function withRow(
           throw staleEpochError(run.writer.author)
         }
       },
-      { signal: context.signal, application: true },
+      { ...supervisor.limits, signal: context.signal },
     )
     run.writer.wrote(written as CallRow, premises)
     return new RecordedByAttempt(written as CallRow)

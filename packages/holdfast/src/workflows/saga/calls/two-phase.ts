@@ -1,5 +1,6 @@
 import { checkArguments, isFunction, isOneOf } from '../../../core/validation/arguments.ts'
 import { INTERNALS } from '../../../core/validation/private-keys.ts'
+import type { Supervisor } from '../../../primitives/callback/run-application-code.ts'
 import type { BegunTransaction, Store } from '../../../store/store.ts'
 import { ISOLATION_LEVELS } from '../../../store/transaction/transaction-options.ts'
 import { checkStepCall } from '../../participant/call-options.ts'
@@ -44,6 +45,7 @@ export function callTwoPhase(
     const run = async (
       phase: AttemptPhase,
       context: AttemptContext,
+      supervisor: Supervisor,
       once: TwoPhaseFunction,
       applied = false,
     ): Promise<unknown> => {
@@ -51,18 +53,20 @@ export function callTwoPhase(
       checkStepCall(`twoPhase "${name}"`, { saga, step, phase, epoch })
       const mayNotBeFirst = phase === 'compensate' || context.attempt > 1 || call.row !== undefined
       if (mayNotBeFirst) await takeOver(barrier, twoPhase, stores, phase, context)
-      return decideOnce(barrier, twoPhase, stores, { phase, applied, context, isolation }, once)
+      return decideOnce(barrier, twoPhase, stores, { phase, applied, context, isolation, supervisor }, once)
     }
     return perform(branch, call, {
       ...commonSpec(name, options, null, ['compensate', 'isolation', 'only']),
-      attempt: (context) => run('do', context, async (txs) => work(named(txs), context)),
+      stores: [...stores, twoPhase.decisionStore],
+      attempt: (context, _row, supervisor) =>
+        run('do', context, supervisor, async (txs) => work(named(txs), context)),
       compensate:
         compensate &&
-        (async (context, _result, { outcome }) => {
+        (async (context, _result, { outcome }, supervisor) => {
           const reverse: TwoPhaseFunction = async (txs, _context, result) => {
             await compensate(named(txs), laterContext(context, undefined, result))
           }
-          await run('compensate', context, reverse, outcome === 'done')
+          await run('compensate', context, supervisor, reverse, outcome === 'done')
           return undefined
         }),
     })
@@ -105,7 +109,9 @@ async function decideOnce(
     applied,
     context,
     isolation,
+    supervisor,
   }: {
+    supervisor: Supervisor
     phase: AttemptPhase
     applied: boolean
     context: AttemptContext
@@ -124,10 +130,15 @@ async function decideOnce(
         { saga, step, phase, epoch, applied },
         ({ forward }) => {
           signal.throwIfAborted()
-          return work(txs.slice(0, stores.length), context, forward)
+          return supervisor.call(txs, () => work(txs.slice(0, stores.length), context, forward))
         },
       ),
-    { signal, attemptOf: attemptOf(context), ...(isolation && { isolation }) },
+    {
+      timeoutMs: supervisor.limits.timeoutMs,
+      signal,
+      attemptOf: attemptOf(context),
+      ...(isolation && { isolation }),
+    },
   )
   return outcome.result
 }

@@ -1,5 +1,6 @@
 import * as v from 'valibot'
-import { HoldfastError } from '../../../core/errors/errors.ts'
+import { recordError } from '../../../core/error-record.ts'
+import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
 import { decodeResult } from '../../../core/validation/codec.ts'
 import { durationMs, resolveOptions } from '../../../core/validation/option-schemas.ts'
 import { checkSchema } from '../../../core/validation/standard-schema.ts'
@@ -7,7 +8,7 @@ import type { ReceiveOptions } from '../definition.ts'
 import { type BranchPosition, isDelivered, type PositionedCall } from '../execution/branch-position.ts'
 import { REPLAYED } from '../execution/timeline.ts'
 import { type CallRow, STAGE } from '../journal/rows.ts'
-import type { Signal } from '../journal/signals.ts'
+import { noteRefusal, type Signal } from '../journal/signals.ts'
 import { standardSchema } from '../journal/value.ts'
 import { mayBegin, settledAs } from './perform.ts'
 
@@ -53,7 +54,7 @@ export function callReceive(
       await mayBegin(branch, REPLAYED)
       const dueAtMs = timeoutMs === undefined ? null : Math.ceil(run.env.nowMs() + timeoutMs)
       row ??= timeoutMs === undefined ? branch.newRow(call, {}) : run.put(branch.newRow(call, { dueAtMs }))
-      const signal = await nextSignal(branch, call, name, row.dueAtMs)
+      const signal = await nextValidSignal(branch, call, name, row.dueAtMs, schema)
       row =
         signal === undefined
           ? run.put(
@@ -74,6 +75,42 @@ export function callReceive(
   })
 }
 
+/** A malformed signal is set aside only for this call, because the code of a newer worker may accept it. */
+async function nextValidSignal(
+  branch: BranchPosition,
+  call: PositionedCall,
+  name: string,
+  untilMs: number | null,
+  schema: ReceiveOptions<unknown>['schema'],
+): Promise<Signal | undefined> {
+  const { run } = branch
+  const setAside = new Set<string>()
+  for (;;) {
+    const signal = await nextSignal(branch, call, name, untilMs, undefined, setAside)
+    if (signal === undefined || schema === undefined) return signal
+    try {
+      await checkSchema(`"${name}"`, schema, decodeResult(signal.payload))
+      return signal
+    } catch (error) {
+      setAside.add(signal.key)
+      run.mailbox.putBack(signal.key, call.position)
+      run.wake()
+      // Any other error comes from the application's schema, and may quote the payload.
+      const reason = isHoldfastError(error, 'PAYLOAD_INVALID')
+        ? recordError(error).message
+        : 'the schema has thrown an error'
+      run.addStatement(async (tx) => {
+        if ((await noteRefusal(tx, signal, reason)) > 0)
+          run.env.log.warn('a malformed signal was set aside; the saga keeps waiting', {
+            saga: run.id,
+            signal: name,
+            error,
+          })
+      })
+    }
+  }
+}
+
 /**
  * Waits for the next signal with this name, and for its turn on the timeline. Returns undefined if no signal
  * was sent by `untilMs`.
@@ -84,13 +121,14 @@ export async function nextSignal(
   name: string,
   untilMs: number | null,
   reason = `signal "${name}"`,
+  setAside?: ReadonlySet<string>,
 ): Promise<Signal | undefined> {
   const { mailbox } = run
   const isOver = (): boolean => untilMs !== null && untilMs <= run.env.nowMs()
   // The runner only estimates the store's clock, so a signal that is already here can seem to be late.
-  const early = call.row === undefined || !isOver() ? mailbox.peek(name) : undefined
+  const early = call.row === undefined || !isOver() ? mailbox.peek(name, setAside) : undefined
   const inTime = (): Signal | undefined => {
-    const signal = mailbox.peek(name)
+    const signal = mailbox.peek(name, setAside)
     return signal === early || !isOver() || Number(signal?.sentAtMs) <= Number(untilMs) ? signal : undefined
   }
   await run.mayBegin(REPLAYED, closed)
@@ -113,7 +151,8 @@ export async function nextSignal(
           : { atMs: signal.sentAtMs, rank: signal.number }
       await run.turn({ ...event, signal: closed })
       // Another call may have taken the signal, or the timeline may have found an earlier one.
-      if (closed.aborted || (signal === undefined ? inTime() : mailbox.peek(name)) !== signal) continue
+      if (closed.aborted || (signal === undefined ? inTime() : mailbox.peek(name, setAside)) !== signal)
+        continue
       if (signal !== undefined) mailbox.receive(signal.key, call.position)
       return signal
     }

@@ -28,6 +28,7 @@
 import { setMaxListeners } from 'node:events'
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { decodeResult } from '../../../core/validation/codec.ts'
+import { runApplicationCode } from '../../../primitives/callback/run-application-code.ts'
 import { abandonedAttempts } from '../attempts/late-attempts.ts'
 import { attemptOnce, idempotencyKey } from '../attempts/single-attempt.ts'
 import { type CallRow, STAGE } from '../journal/rows.ts'
@@ -163,7 +164,7 @@ async function compensateOne(run: SagaRun, position: string): Promise<boolean> {
       row,
       phase,
       { ...reversal, signal: NEVER_ABORTED },
-      (context) => compensate?.(context, found.result, row),
+      (context, supervisor) => compensate?.(context, found.result, row, supervisor),
     )
     if (tried.kind === 'failed') {
       run.stuck(tried.error, { position, phase })
@@ -205,7 +206,10 @@ async function compensateAgain(
   await attemptOnce(
     { saga: id, sagaName: run.row.name, step, caller, phase, key, epoch: env.guard.epoch, attempt: 1 },
     { timeoutMs, abandonTimeoutMs: env.abandonTimeoutMs, signal: NEVER_ABORTED, run },
-    (context) => compensate?.(context, result, row),
+    (context) =>
+      runApplicationCode({ turns: [], timeoutMs }, async (supervisor) =>
+        compensate?.(context, result, row, supervisor),
+      ),
   ).catch((error: unknown) =>
     env.log.error('the second compensation of a step failed; compensate it by hand', {
       saga: id,

@@ -5,6 +5,8 @@ import { CANCEL, type Signal } from '../journal/signals.ts'
 export class Mailbox {
   /** The number of calls that are waiting for a signal. */
   waiters = 0
+  /** For each awaited reply, a function that stores it as a signal if it was sent before a time. */
+  readonly replySources = new Set<(untilMs: number) => Promise<void>>()
   readonly #keys = new Set<string>()
   readonly #byName = new Map<string, Signal[]>()
   /** Records which calls have received each signal. Maps the signal's key to the positions of the calls. */
@@ -28,8 +30,8 @@ export class Mailbox {
   }
 
   /** Returns the oldest signal with this name that no call has received. */
-  peek(name: string): Signal | undefined {
-    return this.#byName.get(name)?.find(({ key }) => !this.#receivers.get(key)?.size)
+  peek(name: string, setAside?: ReadonlySet<string>): Signal | undefined {
+    return this.#byName.get(name)?.find(({ key }) => !this.#receivers.get(key)?.size && !setAside?.has(key))
   }
 
   /** True if the saga has a signal that is not a cancellation. */
@@ -43,8 +45,12 @@ export class Mailbox {
    */
   requeue(lost: readonly CallRow[]): boolean {
     const received = lost.filter(({ kind, inputHash }) => kind === 'receive' && inputHash !== null)
-    for (const { inputHash, position } of received) this.#receivers.get(inputHash as string)?.delete(position)
+    for (const { inputHash, position } of received) this.putBack(inputHash as string, position)
     return received.length > 0
+  }
+
+  putBack(key: string, position: string): void {
+    this.#receivers.get(key)?.delete(position)
   }
 
   receive(key: string, position: string): void {

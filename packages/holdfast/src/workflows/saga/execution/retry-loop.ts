@@ -1,6 +1,10 @@
 import { errorJson } from '../../../core/error-record.ts'
-import { isHoldfastError } from '../../../core/errors/errors.ts'
+import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
 import { CLOCK_TOLERANCE_MS } from '../../../core/time/clock-tolerance.ts'
+import type { Evidence } from '../../../primitives/callback/blame.ts'
+import { runApplicationCode, type Supervisor } from '../../../primitives/callback/run-application-code.ts'
+import { isPlausibleEpoch } from '../../../primitives/lease/raise-epoch.ts'
+import type { Store } from '../../../store/store.ts'
 import {
   isFinal,
   isNotApplied,
@@ -19,6 +23,7 @@ import { type CallRow, STAGE } from '../journal/rows.ts'
 import { never } from './active-calls.ts'
 import { retryStatement } from './retry-statement.ts'
 import type { SagaRun } from './saga-run.ts'
+import { REPLAYED } from './timeline.ts'
 
 export type RetryLoopResult<T> =
   | { readonly kind: 'done'; readonly value: T }
@@ -29,10 +34,13 @@ export type RetryLoopResult<T> =
       readonly unknown: boolean
     }
 
+type Work<T> = (context: AttemptContext, supervisor: Supervisor) => T | Promise<T>
+
 interface RetryLimits {
   readonly policy: ResolvedPolicy
   readonly timeoutMs: number
   readonly signal: AbortSignal
+  readonly stores?: readonly Store[] | undefined
 }
 
 /**
@@ -43,10 +51,11 @@ export async function attemptWithRetries<T>(
   run: SagaRun,
   given: CallRow,
   phase: AttemptPhase,
-  { policy, timeoutMs, signal }: RetryLimits,
-  work: (context: AttemptContext) => T | Promise<T>,
+  limits: RetryLimits,
+  work: Work<T>,
 ): Promise<RetryLoopResult<T>> {
   const { env } = run
+  const { policy, signal } = limits
   const { step } = given
   const caller = given.caller ?? run.identity
   const about = {
@@ -66,33 +75,18 @@ export async function attemptWithRetries<T>(
     await run.durable()
     if (rules.parkIfYielding()) return never()
     if (signal.aborted) return { kind: 'failed', error: signal.reason, unknown }
-    let error: unknown
-    let running!: Promise<T>
-    try {
-      const context = { ...about, epoch: env.guard.epoch, attempt: row.attempts + 1 }
-      const value = await attemptOnce(
-        context,
-        { timeoutMs, abandonTimeoutMs: env.abandonTimeoutMs, signal, run },
-        (attempt) => {
-          running = (async () => work(attempt))()
-          rules.track(running)
-          return running
-        },
-      )
-      if (run.over) return never()
-      return { kind: 'done', value }
-    } catch (thrown) {
-      const failure = failureOf(thrown)
-      if (failure.isRunning) rules.abandon(running)
-      error = failure.error
-      unknown ||= failure.unknown
-    }
-    if (run.over || (await isSuperseded(run, error))) return never()
     const attempt = row.attempts + 1
-    const failures = row.failures + (isUnavailable(error) ? 0 : 1)
+    const ended = await attemptInTurn(run, { ...about, epoch: env.guard.epoch, attempt }, limits, rules, work)
+    if (run.over) return never()
+    if (ended === undefined) continue
+    if ('value' in ended) return { kind: 'done', value: ended.value }
+    const { error, counts } = ended
+    unknown ||= ended.unknown
+    if (await isSuperseded(run, error)) return never()
+    const failures = row.failures + Number(counts)
     if (signal.aborted || failures >= policy.maxAttempts || isFinal(error, policy))
       return { kind: 'failed', error, unknown }
-    rules.reportRetry(error)
+    rules.reportRetry(error, counts)
     row = run.put({
       ...row,
       attempts: attempt,
@@ -101,6 +95,57 @@ export async function attemptWithRetries<T>(
       ...rules.failureColumns(row, error, unknown),
     })
   }
+}
+
+/** Makes one attempt. Returns undefined if the run or the call was stopped while it waited for a connection. */
+async function attemptInTurn<T>(
+  run: SagaRun,
+  context: Parameters<typeof attemptOnce>[0],
+  { stores, timeoutMs, signal }: RetryLimits,
+  rules: RetryRules,
+  work: Work<T>,
+): Promise<{ value: T } | { error: unknown; unknown: boolean; counts: boolean } | undefined> {
+  const { transactions, abandonTimeoutMs } = run.env
+  const turns = stores === undefined ? [] : transactions.turnsOf(run.row.name, stores)
+  const evidence: Evidence = { hasBegun: false }
+  let hasTurn = false
+  let running!: Promise<T>
+  try {
+    const ended = await runApplicationCode({ turns, signal, timeoutMs, evidence }, async (supervisor) => {
+      if (supervisor.hasWaited && (run.over || run.isYielding || signal.aborted)) return undefined
+      hasTurn = true
+      const value = await attemptOnce(context, { timeoutMs, abandonTimeoutMs, signal, run }, (attempt) => {
+        running = (async () => work(attempt, supervisor))()
+        rules.track(running)
+        return running
+      })
+      return { value }
+    })
+    if (ended === undefined && !rules.parkIfYielding()) await run.mayBegin(REPLAYED, signal)
+    return ended
+  } catch (thrown) {
+    if (!hasTurn) return undefined
+    const { error, unknown, isRunning } = failureOf(checkEpoch(thrown, context))
+    if (isRunning) rules.abandon(running)
+    return {
+      error,
+      unknown,
+      counts: stores ? transactions.counts(context.key, error, evidence) : !isUnavailable(error),
+    }
+  }
+}
+
+/** A participant's epoch would enter the lease that many sagas share. An implausible one fails only this call. */
+function checkEpoch(error: unknown, { step, epoch }: Pick<AttemptContext, 'step' | 'epoch'>): unknown {
+  if (!isHoldfastError(error, 'STALE_EPOCH') || error.details.presented !== epoch) return error
+  const { current } = error.details
+  if (current === undefined || isPlausibleEpoch(epoch, current)) return error
+  const reason = `the epoch ${current} cannot have followed ${epoch}`
+  return new HoldfastError(
+    'STEP_ANSWER_INVALID',
+    { subject: `step "${step}"`, reason },
+    { outcome: 'unknown' },
+  )
 }
 
 /** The differences between retrying a step and retrying its compensation or confirmation. */
@@ -112,7 +157,7 @@ interface RetryRules {
   track(running: Promise<unknown>): void
   /** Called if the attempt was aborted but has not ended. */
   abandon(running: Promise<unknown>): void
-  reportRetry(error: unknown): void
+  reportRetry(error: unknown, counts: boolean): void
   failureColumns(row: CallRow, error: unknown, unknown: boolean): Pick<CallRow, 'error' | 'outcome'>
 }
 
@@ -122,7 +167,14 @@ function stepRules(run: SagaRun, row: CallRow): RetryRules {
     parkIfYielding: () => false,
     track: (running) => run.attempts.track(row, running),
     abandon: (running) => run.abandon(row, running),
-    reportRetry() {},
+    reportRetry(error, counts) {
+      if (!counts)
+        run.env.log.warn('could not run a step; retrying without counting the attempt', {
+          saga: run.id,
+          step: row.step,
+          error,
+        })
+    },
     failureColumns: (_row, error, unknown) => ({
       error: errorJson(error),
       outcome: unknown ? 'failed' : null,

@@ -1,3 +1,5 @@
+import type { Supervisor } from '../../../primitives/callback/run-application-code.ts'
+import type { Store } from '../../../store/store.ts'
 import type { ResolvedPolicy } from '../attempts/retry-policy.ts'
 import type { AttemptContext } from '../attempts/single-attempt.ts'
 import type { CallRow } from '../journal/rows.ts'
@@ -6,6 +8,8 @@ import type { CallRow } from '../journal/rows.ts'
 export interface Reversal {
   readonly policy: ResolvedPolicy
   readonly timeoutMs: number
+  /** The stores on which each attempt opens a transaction. */
+  readonly stores?: readonly Store[]
   /** If true, a call with an unknown outcome is compensated in the background while the saga continues. */
   readonly compensateLater: boolean
   /** True if no barrier protects the call. A late attempt can then take effect after the compensation. */
@@ -18,7 +22,12 @@ export interface Reversal {
    * compensation writes the journal row in its own transaction, it must return that row.
    */
   readonly compensate:
-    | ((context: AttemptContext, result: unknown, row: CallRow) => Promise<CallRow | undefined>)
+    | ((
+        context: AttemptContext,
+        result: unknown,
+        row: CallRow,
+        supervisor: Supervisor,
+      ) => Promise<CallRow | undefined>)
     | undefined
   /**
    * Runs before `compensate`, without a time limit. Returns the `result` for `compensate`, or false to skip

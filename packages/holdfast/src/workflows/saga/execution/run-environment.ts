@@ -1,5 +1,6 @@
 import type { Log } from '../../../core/diagnostics/log.ts'
 import type { Store } from '../../../store/store.ts'
+import type { StepTransactions } from '../attempts/step-transactions.ts'
 import type { Journal } from '../journal/journal.ts'
 import type { Guard } from '../journal/journal-statements.ts'
 import type { SagaEnd } from '../journal/rows.ts'
@@ -11,6 +12,7 @@ export interface RunEnvironment {
   readonly journal: Journal
   readonly guard: Guard
   readonly barriers: Barriers
+  readonly transactions: StepTransactions
   readonly log: Log
   readonly parkDelayMs: number
   readonly abandonTimeoutMs: number

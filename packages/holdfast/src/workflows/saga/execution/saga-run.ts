@@ -76,6 +76,8 @@ export class SagaRun {
   /** The mailbox has all signals that were committed before this time. */
   #signalsReadAtMs = 0
   #over = false
+  #idle = false
+  #isBlocked = false
   #yielding = false
   #parkTimer: NodeJS.Timeout | undefined
   /** Counts wake-ups, so that a call can detect an event that arrived while it was reading from the store. */
@@ -97,6 +99,10 @@ export class SagaRun {
       name: row.name,
       incarnation: row.incarnation,
     })
+    this.writer.onBlocked = (isBlocked) => {
+      this.#isBlocked = isBlocked
+      this.#reportIdle()
+    }
     this.calls = new RecordedCalls(found.calls)
     this.cancellation = new Cancellation(row.id, this.calls)
     this.#hasProgress = row.crashes === 0
@@ -104,7 +110,7 @@ export class SagaRun {
     this.#activity = new ActiveCalls({
       nowMs: () => env.nowMs(),
       onQuiet: () => this.#onQuiet(),
-      onBusy: () => this.#setIdle(false),
+      onBusy: () => this.#onActivity(),
     })
     this.timeline = new Timeline(found.calls, {
       enter: () => this.enter(),
@@ -125,8 +131,13 @@ export class SagaRun {
     return this.#over
   }
 
+  /** True if the run needs no slot, because its calls wait, or its journal waits for a lock. */
   get idle(): boolean {
-    return this.#activity.idle
+    return this.#idle
+  }
+
+  get isYielding(): boolean {
+    return this.#yielding && !this.env.alwaysReplay
   }
 
   // --- journal writes and replay ---------------------------------------------------------------------------
@@ -270,7 +281,7 @@ export class SagaRun {
     const activity = this.#activity
     if (!activity.isWaiting) return // the code awaits a promise that is not a saga call
     activity.becomeIdle()
-    this.#setIdle(true)
+    this.#onActivity()
     const { parkDelayMs } = this.env
     const { dueMs } = activity
     if (dueMs !== undefined && dueMs - this.env.nowMs() <= parkDelayMs) return
@@ -279,15 +290,21 @@ export class SagaRun {
     }, parkDelayMs)
   }
 
-  #setIdle(idle: boolean): void {
+  #onActivity(): void {
     clearTimeout(this.#parkTimer)
-    this.env.onIdle(idle)
+    this.#reportIdle()
+  }
+
+  #reportIdle(): void {
+    if (this.#idle === (this.#activity.idle || this.#isBlocked)) return
+    this.#idle = !this.#idle
+    this.env.onIdle(this.#idle)
   }
 
   /** Asks the saga to stop. The saga is parked before its next call begins. */
   yield(): void {
     this.#yielding = true
-    if (this.idle) void this.park(this.env.nowMs())
+    if (this.#activity.idle) void this.park(this.env.nowMs())
     else this.#activity.check()
   }
 
@@ -314,7 +331,7 @@ export class SagaRun {
 
   /** If the saga was asked to stop (see `yield`), parks it and returns true. Called between compensations. */
   parkIfYielding(): boolean {
-    if (!this.#yielding || this.env.alwaysReplay) return false
+    if (!this.isYielding) return false
     void this.park(this.env.nowMs())
     return true
   }
@@ -418,9 +435,10 @@ export class SagaRun {
 
   async #readSignals(untilMs: number): Promise<void> {
     const readAtMs = Math.max(untilMs, this.env.nowMs())
-    const signals = await retryStatement(this, 'read signals', () =>
-      readUnreadOf(this.env.store, this.row.incarnation),
-    )
+    const signals = await retryStatement(this, 'read signals', async () => {
+      for (const collect of this.mailbox.replySources) await collect(untilMs)
+      return readUnreadOf(this.env.store, this.row.incarnation)
+    })
     this.#signalsReadAtMs = readAtMs
     if (signals.length > 0) this.receive(signals)
   }

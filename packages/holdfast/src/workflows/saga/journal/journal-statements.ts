@@ -48,6 +48,13 @@ export interface BatchResult {
   readonly ahead: ReadonlySet<number>
 }
 
+interface BatchMode {
+  readonly urgent: boolean
+  readonly lockTimeoutMs: number
+}
+
+export const SHARED_BATCH: BatchMode = { urgent: true, lockTimeoutMs: 100 }
+
 const GUARD = columns('guard guard_epoch')
 const CHANGE = columns(
   'id incarnation name partition_name state held_epoch due_at_ms ended_at_ms output reason started_at_ms',
@@ -76,9 +83,9 @@ function changeValues({ id, incarnation, name, guard, change }: SagaWrites): Sql
  * ON CONFLICT, which always uses the primary key, even if the planner's statistics are out of date. The rows
  * of `newCalls` use a plain INSERT, which is cheaper but fails if they exist. A resent batch has none.
  */
-function batchStatement(store: Store, batch: readonly SagaWrites[]): Sql {
+function batchStatement(store: Store, batch: readonly SagaWrites[], { lockTimeoutMs }: BatchMode): Sql {
   const parts: Sql[] = [
-    sql`held as (${selectHeld(store, batch)}${LIMIT_LOCK_WAITS}${store.dialect.forKeyShare})`,
+    sql`held as (${selectHeld(store, batch)}${limitLockWaits(lockTimeoutMs)}${store.dialect.forKeyShare})`,
   ]
   const starts = batch.filter(({ start }) => start !== undefined)
   const changes = batch.filter(({ change }) => change !== undefined)
@@ -133,7 +140,8 @@ const HELD = sql.raw(' join held on held.name = g.guard and held.epoch = g.guard
 const HELD_AND_NOT_AHEAD = sql`${HELD} and g.incarnation <> all (array(select incarnation from ahead))`
 const NOTHING = sql.raw('')
 /** Sets a time limit for the row locks of this statement and of the rest of its transaction. */
-const LIMIT_LOCK_WAITS = sql.raw(" and (select set_config('lock_timeout', '100ms', true)) is not null")
+const limitLockWaits = (ms: number) =>
+  sql.raw(` and (select set_config('lock_timeout', '${ms}ms', true)) is not null`)
 
 /** Selects the leases of the batch, omitting those that the runner has lost. */
 function selectHeld(store: Store, batch: readonly { readonly guard: Guard }[]): Sql {
@@ -205,15 +213,25 @@ function toResult(rows: readonly HeldRow[]): BatchResult {
   return { holds: ({ partition, epoch }) => held.has(`${partition}@${epoch}`), started, ahead }
 }
 
-export async function commitBatch(store: Store, batch: readonly SagaWrites[]): Promise<BatchResult> {
+export async function commitBatch(
+  store: Store,
+  batch: readonly SagaWrites[],
+  mode = SHARED_BATCH,
+): Promise<BatchResult> {
   if (store.dialect.writableCte)
-    return toResult(await store.autocommit<HeldRow>(batchStatement(store, batch), { urgent: true }))
-  return store.transaction((tx) => writeBatch(tx, batch), { urgent: true })
+    return toResult(
+      await store.autocommit<HeldRow>(batchStatement(store, batch, mode), { urgent: mode.urgent }),
+    )
+  return store.transaction((tx) => writeBatch(tx, batch, mode), { urgent: mode.urgent })
 }
 
-export async function writeBatch(tx: Transaction, batch: readonly SagaWrites[]): Promise<BatchResult> {
+export async function writeBatch(
+  tx: Transaction,
+  batch: readonly SagaWrites[],
+  mode = SHARED_BATCH,
+): Promise<BatchResult> {
   const { store } = tx
-  if (store.dialect.writableCte) return toResult(await tx.query<HeldRow>(batchStatement(store, batch)))
+  if (store.dialect.writableCte) return toResult(await tx.query<HeldRow>(batchStatement(store, batch, mode)))
   const { holds } = toResult(await tx.query<HeldRow>(selectHeld(store, batch)))
   const ahead = await readIncarnations(tx, selectAhead(store, batch))
   const valid = batch.filter(({ guard, incarnation }) => holds(guard) && !ahead.has(incarnation))

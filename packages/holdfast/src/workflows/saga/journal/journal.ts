@@ -12,6 +12,8 @@
  * - A batch that got no reply is resent until its leases expire.
  * - If the database rejects a batch, or a row stays locked, each saga is retried alone. These retries do not
  *   count towards `maxInFlight`, so that one saga cannot block the others.
+ * - After a lock, these retries share one connection and are not urgent, so that they cannot delay a lease's
+ *   renewal. Their sagas give up their slots meanwhile.
  */
 
 import { asBackgroundWork } from '../../../core/diagnostics/channels.ts'
@@ -19,6 +21,7 @@ import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import type { Log } from '../../../core/diagnostics/log.ts'
 import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
 import { backoffMs } from '../../../core/time/backoff.ts'
+import { PrioritySemaphore } from '../../../store/priority-semaphore.ts'
 import type { Store, Transaction } from '../../../store/store.ts'
 import {
   type BatchResult,
@@ -26,6 +29,7 @@ import {
   type Guard,
   type Premise,
   type SagaWrites,
+  SHARED_BATCH,
   writeBatch,
 } from './journal-statements.ts'
 import type { CallRow, NewSaga, SagaChange } from './rows.ts'
@@ -58,6 +62,8 @@ type Author = Pick<SagaWrites, 'guard' | 'id' | 'name' | 'incarnation'>
 /** Keeps the writes of one saga in order. */
 export class JournalWriter {
   readonly author: Author
+  /** Called when a write starts to wait for a lock, and when the write has ended. */
+  onBlocked: ((isBlocked: boolean) => void) | undefined
   readonly #schedule: (writer: JournalWriter) => void
   #premises: readonly Premise[] = ['held']
   #pending: PendingWrites | undefined
@@ -122,6 +128,7 @@ export class JournalWriter {
 
   /** Marks the writes in flight as committed or rejected. Returns true if more writes are pending. */
   sent(rejected?: { readonly error: unknown }): boolean {
+    this.onBlocked?.(false)
     const writes = this.#inFlight
     this.#inFlight = undefined
     if (rejected === undefined) {
@@ -179,6 +186,7 @@ export class Journal {
   #inFlight = 0
   /** The number of sagas that are being retried alone. */
   #alone = 0
+  readonly #afterLock = new PrioritySemaphore(1)
   #scheduled = false
   #idle: (() => void)[] = []
 
@@ -244,16 +252,19 @@ export class Journal {
     if (writer.sent(rejected)) this.#waiting.add(writer)
   }
 
-  #writeAlone(sent: Sent, failures: number): void {
+  #writeAlone(sent: Sent, failures: number, isLocked: boolean): void {
     this.#alone += 1
-    void this.#write([sent], { failures }).finally(() => {
+    void this.#write([sent], { failures, isLocked }).finally(() => {
       this.#alone -= 1
       this.#schedule()
     })
   }
 
   /** `failures` counts the attempts whose outcome is unknown. */
-  async #write(given: readonly Sent[], alone?: { readonly failures: number }): Promise<void> {
+  async #write(
+    given: readonly Sent[],
+    alone?: { readonly failures: number; readonly isLocked: boolean },
+  ): Promise<void> {
     const { clock } = this.#store
     const { log } = this.#options
     let batch = given
@@ -262,7 +273,7 @@ export class Journal {
       if (batch.length === 0) return
       try {
         await failpoint('saga.journal.before')
-        const result = await this.#commit(batch)
+        const result = await (alone?.isLocked ? this.#commitAfterLock(batch, attempt) : this.#commit(batch))
         await failpoint('saga.journal.after')
         for (const sent of batch) this.#end(sent, refusalOf(sent, result, failures > 0))
         return
@@ -270,7 +281,7 @@ export class Journal {
         for (const { writes } of batch) writes.newCalls.clear() // their rows may exist
         const isLocked = isHoldfastError(error, 'LOCK_TIMEOUT')
         if (alone === undefined && (isLocked || isDefiniteFailure(error))) {
-          for (const sent of batch) this.#writeAlone(sent, failures)
+          for (const sent of batch) this.#writeAlone(sent, failures, isLocked)
           return
         }
         if (isRejection(error)) return this.#end(batch[0] as Sent, error) // the saga is alone by now
@@ -293,7 +304,23 @@ export class Journal {
     return batch.filter(({ writer }) => this.#isHeld(writer.author.guard))
   }
 
-  async #commit(batch: readonly Sent[]): Promise<BatchResult> {
+  /** First attempts go first, because most sagas of a batch are not the ones whose rows are locked. */
+  async #commitAfterLock(batch: readonly Sent[], attempt: number): Promise<BatchResult> {
+    const leave = await this.#afterLock.enter(undefined, { urgent: attempt === 1 })
+    try {
+      return await this.#commit(batch, {
+        urgent: false,
+        lockTimeoutMs: this.#afterLock.waiting > 0 ? 5 : SHARED_BATCH.lockTimeoutMs,
+      })
+    } catch (error) {
+      if (isHoldfastError(error, 'LOCK_TIMEOUT')) batch[0]?.writer.onBlocked?.(true)
+      throw error
+    } finally {
+      leave()
+    }
+  }
+
+  async #commit(batch: readonly Sent[], mode = SHARED_BATCH): Promise<BatchResult> {
     const written = batch.map(({ writer: { author }, writes, premises }): SagaWrites => {
       return {
         ...author,
@@ -309,17 +336,17 @@ export class Journal {
     stats.entries += written.reduce((sum, { calls }) => sum + calls.length, 0)
     stats.maxBatch = Math.max(stats.maxBatch, batch.length)
     const withStatements = batch.filter(({ writes }) => writes.statements.length > 0)
-    if (withStatements.length === 0) return commitBatch(this.#store, written)
+    if (withStatements.length === 0) return commitBatch(this.#store, written, mode)
     return this.#store.transaction(
       async (tx) => {
-        const result = await writeBatch(tx, written)
+        const result = await writeBatch(tx, written, mode)
         const accepted = withStatements
           .filter((sent) => refusalOf(sent, result, false) === undefined)
           .map(({ writes }) => writes)
         for (const work of accepted.flatMap((writes) => writes.statements)) await work(tx)
         return result
       },
-      { isolation: 'read-committed', urgent: true },
+      { isolation: 'read-committed', urgent: mode.urgent },
     )
   }
 }

@@ -35,7 +35,13 @@ export function isCancelRequested({ table }: Pick<Store, 'table'>): Sql {
   return sql`exists (select 1 from ${table('saga_signal')} as e where e.incarnation = s.incarnation and e.name = ${CANCEL})`
 }
 
+export function isSaga(id: string, name: string | undefined): Sql {
+  return name === undefined ? sql`id = ${id}` : sql`id = ${id} and name || '' = ${name}`
+}
+
 interface NewSignal {
+  /** The time that the sender claims. It is used only if it is in the past. Default: now. */
+  readonly sentAtMs?: number | undefined
   readonly name: string
   readonly id?: string
   readonly payload: string | null
@@ -44,9 +50,9 @@ interface NewSignal {
 /** Stores a signal. Returns false if the saga does not exist or has ended. */
 export async function insertSignal(
   tx: Transaction,
-  signal: NewSignal & { readonly sagaId: string },
+  signal: NewSignal & { readonly sagaId: string; readonly sagaName?: string | undefined },
 ): Promise<boolean> {
-  return insertOrFind(tx, sql`id = ${signal.sagaId} and ended_at_ms is null`, signal)
+  return insertOrFind(tx, sql`${isSaga(signal.sagaId, signal.sagaName)} and ended_at_ms is null`, signal)
 }
 
 async function insertOrFind(tx: Transaction, receiver: Sql, signal: NewSignal): Promise<boolean> {
@@ -80,8 +86,8 @@ export async function insertReply(
 }
 
 /** Each request has a random id. With a fixed id, it would wait for an open transaction with another one. */
-export function requestCancel(tx: Transaction, sagaId: string): Promise<boolean> {
-  return insertSignal(tx, { sagaId, name: CANCEL, payload: null })
+export function requestCancel(tx: Transaction, sagaId: string, sagaName?: string): Promise<boolean> {
+  return insertSignal(tx, { sagaId, sagaName, name: CANCEL, payload: null })
 }
 
 /**
@@ -97,16 +103,34 @@ export function announceEnd(tx: Transaction, child: SagaRow, end: SagaEnd): Prom
   return insertFor(tx, sql`id = ${parent} and ended_at_ms is null`, signal)
 }
 
-function insertFor(tx: Transaction, receiver: Sql, { name, id = randomUUID(), payload }: NewSignal) {
+function insertFor(
+  tx: Transaction,
+  receiver: Sql,
+  { name, id = randomUUID(), payload, sentAtMs }: NewSignal,
+) {
   const { dialect, table } = tx.store
+  const claimed = sql`cast(${Math.floor(sentAtMs ?? 0)} as bigint)`
+  const sentAt = sentAtMs
+    ? sql`case when ${claimed} between 1 and ${dialect.nowMs} then ${claimed} else ${dialect.nowMs} end`
+    : dialect.nowMs
   return tx.execute(
     dialect.insertSelect(
       table('saga_signal'),
       ['saga_id', 'incarnation', 'unread_in', 'name', 'id', 'payload', 'sent_at_ms'],
-      sql`select id, incarnation, partition_name, ${name}, ${id}, ${payload}, ${dialect.nowMs} from ${table('saga')} where ${receiver}`,
+      sql`select id, incarnation, partition_name, ${name}, ${id}, ${payload}, ${sentAt} from ${table('saga')} where ${receiver}`,
       { onConflict: 'ignore' },
     ),
   )
+}
+
+/** Records for operators why a signal was set aside. Returns 0 if that is already known. */
+export function noteRefusal(
+  tx: Transaction,
+  { incarnation, name, id }: Signal,
+  refusal: string,
+): Promise<number> {
+  return tx.execute(sql`update ${tx.store.table('saga_signal')} set refusal = ${refusal}
+      where incarnation = ${incarnation} and name = ${name} and id = ${id} and refusal is null`)
 }
 
 export interface SignalRow extends Record<'number' | 'incarnation' | 'sent_at_ms', unknown> {

@@ -72,6 +72,12 @@ export async function insertSagas(
 
 /** Inserts a saga and returns its start time. Returns undefined if the id belongs to another saga. */
 export function* insertSaga(tx: Transaction, saga: NewSaga): Steps<number | undefined> {
-  const [row] = yield* query<{ started_at_ms: unknown }>(tx, startStatement(tx.store, [saga]))
+  const { store } = tx
+  // Unlike `UNLESS_TAKEN`, this does not lock an existing saga until the application's transaction ends.
+  const [row] = yield* query<{ started_at_ms: unknown }>(
+    tx,
+    sql`insert into ${store.table('saga')} (${START_NAMES}) ${selectStarts(store, rowsOf(store.dialect, 'g', START, [startValues(saga)]))}
+      on conflict (id) do nothing returning started_at_ms`,
+  )
   return row && Number(row.started_at_ms)
 }

@@ -12,7 +12,7 @@ const AUTO_INCREMENT = {
  * `saga`: one row per saga.
  * - `due_at_ms`: the time at which the saga resumes. Null if it waits for an event.
  * - `events`: 1 if an event has woken the parked saga. A signal does not wake a saga that has not `begun`.
- * - `cancel`: 1 if that event was a cancellation, which bypasses limits.
+ * - `cancel`: 1 if that event was a cancellation, or the saga has timed out. Both bypass limits.
  * - `held_epoch`: the lease epoch of the runner that has the saga in memory, or null.
  * - `context`: the value that the application's `context.capture` returned at the start, as JSON.
  * - `kept_ms`: how long the cleanup has extended `retention_ms`, because an ancestor had not ended.
@@ -30,6 +30,7 @@ const AUTO_INCREMENT = {
  *
  * `saga_call`: one row per call of a saga's code (see `CallRow`).
  * `saga_signal`: the events sent to sagas. `unread_in` is the saga's partition until a runner has seen it.
+ * `refusal` tells operators why a call has set the signal aside.
  * `saga_flow`: the current window of each key with a rate limit.
  * `saga_schedule`: the latest scheduled time for which each recurring saga was started.
  *
@@ -90,6 +91,7 @@ export const sagaTables: Ddl = ({ table, index }, { dialect, bigint, clustered, 
   `create index ${index('saga_urgency')} on ${table('saga')} (partition_name, urgency, poll_at_ms) where poll_at_ms is not null`,
   `create index ${index('saga_limited')} on ${table('saga')} (name, urgency, flow_key, poll_at_ms) where poll_at_ms is not null and flow_key is not null`,
   `create unique index ${index('saga_debounce')} on ${table('saga')} (name, debounce_key, nullif(begun, 1)) where debounce_key is not null and ended_at_ms is null`,
+  `create index ${index('saga_deadline')} on ${table('saga')} (name, deadline_at_ms) where deadline_at_ms is not null and poll_at_ms is not null and cancel = 0`,
   `create index ${index('saga_cause')} on ${table('saga')} (name, cause, started_at_ms, id) where cause is not null`,
   `create index ${index('saga_status')} on ${table('saga')} (status, name, started_at_ms, id) where status is not null`,
   `create index ${index('saga_ended')} on ${table('saga')} (ended_at_ms) where ended_at_ms is not null`,
@@ -126,6 +128,7 @@ export const sagaTables: Ddl = ({ table, index }, { dialect, bigint, clustered, 
   id text not null,
   payload text,
   sent_at_ms ${bigint} not null,
+  refusal text,
   unique (incarnation, name, id)
 )`,
   `create index ${index('saga_signal_unread')} on ${table('saga_signal')} (unread_in, number) where unread_in is not null`,

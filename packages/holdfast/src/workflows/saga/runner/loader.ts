@@ -9,6 +9,7 @@ import type { Guard } from '../journal/journal-statements.ts'
 import type { Signal } from '../journal/signals.ts'
 import { type ClaimedSaga, claim } from './claim.ts'
 import { EVENTS_MAX, markRead, type PollResult, pollPartitions, readEvents } from './events.ts'
+import { markOverdue } from './overdue.ts'
 import { guardOf, type Partitions } from './partitions.ts'
 import { readHeld, release } from './release.ts'
 import type { SagasInMemory } from './sagas-in-memory.ts'
@@ -25,6 +26,8 @@ interface LoaderOptions {
 
 /** How often to search for dropped sagas. These are assigned to this runner but missing from its memory. */
 const SWEEP_MS = 5_000
+/** How often to search for sagas that have timed out behind a limit. */
+const OVERDUE_MS = 1_000
 
 /** Loads a runner's sagas when they are due, and delivers events to the loaded sagas. */
 export class SagaLoader {
@@ -33,6 +36,7 @@ export class SagaLoader {
   #offsetMs: number | undefined
   #suspects: SagaRun[] = []
   #sweepAtMs = 0
+  #overdueAtMs = 0
   #wasClockSetBack = false
 
   constructor(parts: LoaderOptions) {
@@ -70,6 +74,7 @@ export class SagaLoader {
     // Events can make sagas due, so the next poll follows immediately.
     const hasMoreEvents = unread.length > 0 && (await this.#deliverEvents(held, unread))
     if (due.length === 0) return hasMoreEvents
+    if (clock.monotonic() >= this.#overdueAtMs) await this.#markOverdue(due)
     const { room } = runs
     runs.isBehind = room === 0
     if (room === 0) return hasMoreEvents
@@ -77,6 +82,20 @@ export class SagaLoader {
     await failpoint('saga.claimed')
     for (const one of claimed) this.#start(one)
     return hasMoreEvents || claimed.length === room
+  }
+
+  async #markOverdue(due: readonly string[]): Promise<void> {
+    const { store, known } = this.#parts
+    const limited = [...known.values()].filter(
+      ({ name, isLimited, options }) =>
+        (isLimited || options.debounce) && due.some((partition) => partition.startsWith(`${name}/`)),
+    )
+    this.#overdueAtMs = store.clock.monotonic() + OVERDUE_MS
+    if (limited.length > 0)
+      await markOverdue(
+        store,
+        limited.map(({ name }) => name),
+      )
   }
 
   async #pollPartitions(names: readonly string[]): Promise<PollResult> {

@@ -6,6 +6,7 @@ import type { HeldLease } from '../../../primitives/lease/held-lease.ts'
 import { BackgroundPart, type Life } from '../../../primitives/worker/background.ts'
 import { runTogether } from '../../../primitives/worker/run-together.ts'
 import type { Store } from '../../../store/store.ts'
+import { StepTransactions } from '../attempts/step-transactions.ts'
 import { contextOf } from '../calls/context-of.ts'
 import type { AnySaga } from '../definition.ts'
 import { Barriers } from '../execution/barriers.ts'
@@ -52,6 +53,7 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
   readonly #known: ReadonlyMap<string, AnySaga>
   readonly #journal: Journal
   readonly #runs: SagasInMemory
+  readonly #transactions = new StepTransactions()
   readonly #wakeup = new Wakeup()
   /** Undefined until the runner has checked its tables, and after it has stopped. */
   #working: { readonly partitions: Partitions; readonly loader: SagaLoader } | undefined
@@ -194,6 +196,7 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
       start: (claimed, guard) => this.#start(claimed, guard),
     })
     this.#working = { partitions, loader }
+    this.#transactions.open(life, store, this.#known.keys())
     const leave = addRunner(store, this)
     const { stopping, aborting } = life
     stopping.addEventListener('abort', () => this.#leave(leave), { once: true })
@@ -210,6 +213,7 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
       leave()
       this.#loseAll(new Error('the saga runner has ended'))
       this.#working = undefined
+      this.#transactions.close()
     }
   }
 
@@ -277,6 +281,7 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
     return {
       store: this.#store,
       journal: this.#journal,
+      transactions: this.#transactions,
       guard,
       barriers: new Barriers(this.#options.sagas),
       log,

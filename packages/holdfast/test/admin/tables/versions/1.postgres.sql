@@ -246,6 +246,7 @@ create index "holdfast_saga_flow_key" on "holdfast_saga" (name, flow_key) where 
 create index "holdfast_saga_urgency" on "holdfast_saga" (partition_name, urgency, poll_at_ms) where poll_at_ms is not null;
 create index "holdfast_saga_limited" on "holdfast_saga" (name, urgency, flow_key, poll_at_ms) where poll_at_ms is not null and flow_key is not null;
 create unique index "holdfast_saga_debounce" on "holdfast_saga" (name, debounce_key, nullif(begun, 1)) where debounce_key is not null and ended_at_ms is null;
+create index "holdfast_saga_deadline" on "holdfast_saga" (name, deadline_at_ms) where deadline_at_ms is not null and poll_at_ms is not null and cancel = 0;
 create index "holdfast_saga_cause" on "holdfast_saga" (name, cause, started_at_ms, id) where cause is not null;
 create index "holdfast_saga_status" on "holdfast_saga" (status, name, started_at_ms, id) where status is not null;
 create index "holdfast_saga_ended" on "holdfast_saga" (ended_at_ms) where ended_at_ms is not null;
@@ -282,6 +283,7 @@ create table "holdfast_saga_signal" (
   id text not null,
   payload text,
   sent_at_ms bigint not null,
+  refusal text,
   unique (incarnation, name, id)
 );
 create index "holdfast_saga_signal_unread" on "holdfast_saga_signal" (unread_in, number) where unread_in is not null;

@@ -199,6 +199,8 @@ create index if not exists "holdfast_saga_limited" on "holdfast_saga" (name, urg
 --> statement-breakpoint
 create unique index if not exists "holdfast_saga_debounce" on "holdfast_saga" (name, debounce_key, nullif(begun, 1)) where debounce_key is not null and ended_at_ms is null;
 --> statement-breakpoint
+create index if not exists "holdfast_saga_deadline" on "holdfast_saga" (name, deadline_at_ms) where deadline_at_ms is not null and poll_at_ms is not null and cancel = 0;
+--> statement-breakpoint
 create index if not exists "holdfast_saga_cause" on "holdfast_saga" (name, cause, started_at_ms, id) where cause is not null;
 --> statement-breakpoint
 create index if not exists "holdfast_saga_status" on "holdfast_saga" (status, name, started_at_ms, id) where status is not null;
@@ -240,6 +242,7 @@ create table if not exists "holdfast_saga_signal" (
   id text not null,
   payload text,
   sent_at_ms integer not null,
+  refusal text,
   unique (incarnation, name, id)
 );
 --> statement-breakpoint

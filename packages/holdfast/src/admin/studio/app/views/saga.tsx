@@ -77,12 +77,13 @@ function Details({ saga }: { saga: SagaDetailsView }) {
               <Payload content={saga.output} />
             </Panel>
           )}
-          {signals.map(({ name, sentAtMs, received, payload }) => (
+          {signals.map(({ name, sentAtMs, received, refusal, payload }) => (
             <Panel
               key={name + sentAtMs}
               title={`Signal ${name}`}
-              hint={received ? 'Received' : 'Not yet received'}
+              hint={received ? 'Received' : refusal ? 'Set aside' : 'Not yet received'}
             >
+              {refusal && <p class="notice warn">{refusal}</p>}
               {payload && <Payload content={payload} />}
             </Panel>
           ))}

@@ -1,48 +1,55 @@
 /**
- * Divides the connections of a pool among the handlers of all consumers. A handler needs a turn.
+ * Divides the connections of a pool among all background callbacks. A callback needs a turn. A *holder* of turns
+ * is a consumer, a kind of saga, or the routes of a participant.
  *
- * A consumer whose handlers hang must not stop its neighbours. So one turn stays free for each other consumer
- * that holds none, up to half of all turns. A free turn goes to the waiting consumer that holds the fewest.
+ * A holder whose callbacks hang must not stop its neighbours. So one turn stays free for each other holder
+ * that has none, up to half of all turns. A free turn goes to the waiting holder that has the fewest.
  */
 
 import { type Alarm, after } from '../../core/time/timer.ts'
-import type { Activity, Life } from '../../primitives/worker/background.ts'
 import { engineOf } from '../../store/orm/engine-of.ts'
 import type { Store } from '../../store/store.ts'
+import type { Activity } from '../worker/background.ts'
 
-/** A consumer reports it if it has received no turn for this long. */
+/** A holder reports it if it has received no turn for this long. */
 const REPORT_MS = 5_000
 
-const consumersOfPool = new WeakMap<object, Set<HandlerTurns>>()
+const holdersOfPool = new WeakMap<object, Set<PoolTurns>>()
 
 /**
- * Returns how many connections the handlers of all consumers may hold together.
+ * Returns how many connections all background callbacks may hold together.
  *
- * One connection stays free, so that a handler cannot deadlock if it queries `store` instead of `tx`. If the
+ * One connection stays free, for the application and for a callback that reads outside its `tx`. If the
  * pool has at least four connections, another connection stays free for lease renewals.
  */
-export function maxHandlerConnections(store: Store): number {
+export function maxCallbackConnections(store: Store): number {
+  if (store.dialect.singleWriter) return 1
   const max = engineOf(store).pool?.options?.max
   return max === undefined ? Number.POSITIVE_INFINITY : Math.max(1, max - (max >= 4 ? 2 : 1))
 }
 
-/** The turns of one consumer. */
-export class HandlerTurns {
-  readonly #life: Life
-  readonly #all: Set<HandlerTurns>
+export function poolOf(store: Store): object {
+  return engineOf(store).pool ?? store
+}
+
+/** The turns of one holder on one pool. */
+export class PoolTurns {
+  readonly #store: Store
+  readonly #all: Set<PoolTurns>
   readonly #total: number
   readonly #waiters = new Set<() => void>()
-  readonly #waiting: Activity
+  readonly #waiting: Activity | undefined
   #held = 0
   #alarm: Alarm | undefined
 
-  constructor(life: Life, store: Store) {
-    const pool = engineOf(store).pool ?? store
-    this.#life = life
-    this.#total = maxHandlerConnections(store)
-    this.#waiting = life.activity('get a connection for a handler', {}, { delaysReady: false })
-    this.#all = (consumersOfPool.get(pool) ?? new Set()).add(this)
-    consumersOfPool.set(pool, this.#all)
+  /** `waiting` reports long waits. */
+  constructor(store: Store, waiting?: Activity) {
+    const pool = poolOf(store)
+    this.#store = store
+    this.#total = maxCallbackConnections(store)
+    this.#waiting = waiting
+    this.#all = (holdersOfPool.get(pool) ?? new Set()).add(this)
+    holdersOfPool.set(pool, this.#all)
   }
 
   /** Returns undefined if a turn is free. Call `leave` unless it rejects. @throws the signal's reason */
@@ -70,7 +77,7 @@ export class HandlerTurns {
 
   leave(): void {
     this.#held -= 1
-    // Among consumers with equally many turns, this one is now the last.
+    // Among holders with equally many turns, this one is now the last.
     if (this.#all.delete(this)) this.#all.add(this)
     this.#admit()
   }
@@ -91,7 +98,7 @@ export class HandlerTurns {
 
   #admit(): void {
     for (;;) {
-      let next: HandlerTurns | undefined
+      let next: PoolTurns | undefined
       for (const one of this.#all)
         if (one.#waiters.size > 0 && (next === undefined || one.#held < next.#held)) next = one
       if (next === undefined || !next.#mayEnter()) return
@@ -102,12 +109,13 @@ export class HandlerTurns {
 
   /** Restarts the time after which a wait is reported. */
   #watch(): void {
+    if (this.#waiting === undefined) return
     this.#alarm?.cancel()
     if (this.#waiting.failures > 0) this.#waiting.succeeded()
     if (this.#waiters.size === 0) return
-    this.#alarm = after(this.#life.clock, REPORT_MS, () => {
-      const reason = `no connection has become free for ${REPORT_MS} ms; this consumer's handlers hold ${this.#held} of the ${this.#total} that all consumers share`
-      this.#waiting.failed(new Error(`${reason}; enlarge the pool, or shorten the slow handlers`))
+    this.#alarm = after(this.#store.clock, REPORT_MS, () => {
+      const reason = `no connection has become free for ${REPORT_MS} ms; these callbacks hold ${this.#held} of the ${this.#total} that all background work shares`
+      this.#waiting?.failed(new Error(`${reason}; enlarge the pool, or shorten the slow callbacks`))
     })
   }
 }

@@ -1,0 +1,43 @@
+import { HoldfastError } from '../../core/errors/errors.ts'
+import type { CommitGate } from '../../store/orm/gate.ts'
+import type { Foreign } from '../../store/orm/watch.ts'
+import { controlOf, endsTransaction } from '../../store/sql/control.ts'
+import type { OwnScope } from '../../store/transaction/own-scope.ts'
+
+/**
+ * Keeps a callback from ending a library's transaction, until the returned function is called. The transaction
+ * then fails, even if the callback catches the refusal.
+ *
+ * `gate` sees the SQL of most libraries. The methods of `handle` are replaced too, because Knex and Sequelize
+ * release their connection even if COMMIT was refused.
+ */
+export function refuseEnds(scope: OwnScope, gate: CommitGate | undefined, handle: Foreign): () => void {
+  function refusal(): Error {
+    const error = new HoldfastError('UNSUPPORTED', {
+      reason: 'a callback cannot commit or roll back, because tx ends when the callback returns or throws',
+    })
+    scope.doom(error)
+    return error
+  }
+  function refuse(): Promise<never> {
+    const refused = Promise.reject(refusal())
+    refused.catch(() => {}) // the transaction reports the error
+    return refused
+  }
+  const restores = ['commit', 'rollback', 'query', 'exec', 'unsafe'].flatMap((method) => {
+    const original = handle?.[method]
+    if (typeof original !== 'function') return []
+    const isOwn = Object.hasOwn(handle, method)
+    handle[method] = (...given: Foreign[]) => {
+      if (method === 'commit' || method === 'rollback') return refuse()
+      if (endsTransaction(controlOf(given[0]?.text ?? given[0], scope.store.dialect.name))) throw refusal()
+      return original.apply(handle, given)
+    }
+    return () => (isOwn ? Reflect.set(handle, method, original) : Reflect.deleteProperty(handle, method))
+  })
+  if (gate !== undefined) gate.refuseEnd = refuse
+  return () => {
+    if (gate?.refuseEnd === refuse) gate.refuseEnd = undefined
+    for (const restore of restores.splice(0)) restore()
+  }
+}

@@ -1,0 +1,47 @@
+/** The observations about a failed attempt. */
+export interface Evidence {
+  /** False if the attempt failed before its callback was called. */
+  hasBegun: boolean
+  /** Set if the callback threw. `lost` is the error with which its connection then answered, if any. */
+  connection?: { readonly lost: unknown } | undefined
+}
+
+/**
+ * Lost connections count if this many attempts in a row lose theirs, while the store works in between. A single
+ * loss may come from the network, a proxy or an operator.
+ */
+export const LOSSES_MAX = 3
+
+/**
+ * Names the cause of a failure, given that the store accepted a write directly afterwards. Uses no clock and no
+ * I/O.
+ *
+ * The code of a callback's error proves nothing, because it may come from another database. It matters only if
+ * the callback has returned, and the commit has failed.
+ */
+export function blame(
+  error: unknown,
+  { hasBegun, connection }: Evidence,
+): 'callback' | 'connection' | 'store' {
+  if (!hasBegun) return 'store'
+  const lost = connection === undefined ? isStoreFailure(error) : connection.lost !== undefined
+  return lost && !isTooSlow(error) && !isTooSlow(connection?.lost) ? 'connection' : 'callback'
+}
+
+const STORE_FAILURES: ReadonlySet<unknown> = new Set([
+  'STORE_UNAVAILABLE',
+  'STORE_CLOSED',
+  'STORE_BUSY',
+  'COMMIT_UNKNOWN',
+])
+
+function isStoreFailure(error: unknown): boolean {
+  return STORE_FAILURES.has((error as { readonly code?: unknown } | undefined)?.code)
+}
+
+/** Returns true if PostgreSQL has ended the connection because this transaction exceeded a time limit. */
+export function isTooSlow(error: unknown): boolean {
+  for (let e = error, depth = 0; e instanceof Error && depth < 8; e = e.cause, depth++)
+    if (['25P03', '25P04'].includes((e as { code?: string }).code ?? '')) return true
+  return false
+}

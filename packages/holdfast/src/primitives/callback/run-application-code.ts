@@ -1,0 +1,143 @@
+/**
+ * Runs application code in a transaction, under the same rules for handlers, steps, compensations, schedules,
+ * participants and two-phase branches:
+ *
+ * 1. The attempt takes a turn on each of its pools (pool-turns.ts). Its time limit begins afterwards.
+ * 2. The caller's time limit is the only one.
+ * 3. The transactions are pinged while the callback runs.
+ * 4. The evidence for `blame` is collected.
+ * 5. Before the caller records the work, the transactions are checked to be those that Holdfast began.
+ *
+ * The caller opens the transactions, because its own statements surround the callback.
+ */
+import { asBackgroundWork } from '../../core/diagnostics/channels.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { Deadline } from '../../store/engine/deadline.ts'
+import type { BegunTransaction, Store } from '../../store/store.ts'
+import { enclosingScopes, runAsCallbackOf } from '../../store/transaction/enclosing-scope.ts'
+import type { OwnScope } from '../../store/transaction/own-scope.ts'
+import type { Evidence } from './blame.ts'
+import { PoolTurns, poolOf } from './pool-turns.ts'
+
+interface CallbackRules {
+  /** One holder for each pool. All callers must list the pools in the same order. */
+  readonly turns: readonly PoolTurns[]
+  /** Ends the wait for a turn. */
+  readonly signal?: AbortSignal | undefined
+  readonly timeoutMs: number
+  readonly evidence?: Evidence
+}
+
+export interface Supervisor {
+  /** The options with which the caller opens its transactions. */
+  readonly limits: { readonly timeoutMs: number; readonly application: true }
+  readonly hasWaited: boolean
+  /** Calls the application's code, which works in `txs`. */
+  call<T>(txs: readonly BegunTransaction[], code: () => T): Promise<Awaited<T>>
+}
+
+/** @throws the error of `attempt`, or the signal's reason if no turn was free until then */
+export async function runApplicationCode<T>(
+  { turns, signal, timeoutMs, evidence = { hasBegun: false } }: CallbackRules,
+  attempt: (supervisor: Supervisor) => Promise<T>,
+): Promise<T> {
+  const held: PoolTurns[] = []
+  const leave = (): void => {
+    for (const one of held.splice(0)) one.leave()
+  }
+  try {
+    let hasWaited = false
+    for (const one of turns) {
+      const turn = one.enter(signal ?? new AbortController().signal)
+      hasWaited ||= turn !== undefined
+      if (turn !== undefined) await turn
+      held.push(one)
+    }
+    return await attempt({
+      limits: { timeoutMs, application: true },
+      hasWaited,
+      call(txs, code) {
+        // The application's hooks hold no connection, and may wait for other background work.
+        for (const tx of txs) tx.afterCommit(leave)
+        return supervise(txs as readonly OwnScope[], code, evidence)
+      },
+    })
+  } finally {
+    leave()
+  }
+}
+
+const requestTurns = new WeakMap<object, PoolTurns>()
+
+/** Returns the holder for callbacks that no worker runs: participants and `consumer.handle`. */
+export function turnsOfRequests(store: Store): PoolTurns {
+  const turns = requestTurns.get(poolOf(store)) ?? new PoolTurns(store)
+  requestTurns.set(poolOf(store), turns)
+  return turns
+}
+
+/** Nothing limits the number of requests, so each waits only this long for its turn. */
+const REQUEST_WAIT_MS = 30_000
+
+/** @throws STORE_UNAVAILABLE if no turn becomes free, which a saga does not count as an attempt */
+export function runForRequest<T>(
+  store: Store,
+  timeoutMs: number,
+  attempt: (supervisor: Supervisor) => Promise<T>,
+): Promise<T> {
+  const reason = `no connection has become free for ${REQUEST_WAIT_MS} ms`
+  const wait = new Deadline(
+    REQUEST_WAIT_MS,
+    () => new HoldfastError('STORE_UNAVAILABLE', { reason }),
+    undefined,
+  )
+  return runApplicationCode(
+    { turns: [turnsOfRequests(store)], signal: wait.signal, timeoutMs },
+    attempt,
+  ).finally(() => wait.clear())
+}
+
+async function supervise<T>(
+  scopes: readonly OwnScope[],
+  code: () => T,
+  evidence: Evidence,
+): Promise<Awaited<T>> {
+  evidence.hasBegun = true
+  evidence.connection = undefined // the store may repeat the transaction
+  for (const scope of scopes) open.set(scope, false)
+  pings ??= asBackgroundWork(() => setInterval(pingAll, PING_MS / 2).unref())
+  try {
+    // The callback of a two-phase commit runs outside the callbacks of its branches.
+    const outer = enclosingScopes()
+    return await (outer.includes(scopes[0] as OwnScope)
+      ? code()
+      : runAsCallbackOf([...outer, ...scopes], code))
+  } catch (error) {
+    evidence.connection = { lost: (await Promise.all(scopes.map((scope) => scope.ping()))).find(Boolean) }
+    throw error
+  } finally {
+    for (const scope of scopes) open.delete(scope)
+    for (const scope of scopes) await scope.verify(evidence.connection === undefined)
+  }
+}
+
+/**
+ * How often the transaction of a slow callback is pinged. The server's `idle_in_transaction_session_timeout` then
+ * ends the transactions of a paused process, but not those of a callback that waits for another service.
+ */
+const PING_MS = 250
+
+/** The transactions of running callbacks. The value is true after the first interval. */
+const open = new Map<OwnScope, boolean>()
+let pings: NodeJS.Timeout | undefined
+
+function pingAll(): void {
+  for (const [scope, isDue] of open) {
+    open.set(scope, !isDue)
+    if (scope.hasEnded) open.delete(scope)
+    else if (isDue) void scope.ping()
+  }
+  if (open.size > 0) return
+  clearInterval(pings)
+  pings = undefined
+}
