@@ -259,7 +259,6 @@ const SUBJECTS: readonly Subject[] = [
     rows: {
       ...BROKER_ROWS,
       declare: [required({ topic: 't', group: 'g' })],
-      removeGroup: [required({ topic: 't', group: 'g' })],
       prepareGroup: BROKER_CALLS,
       sweep: NOTHING,
       stats: NOTHING,

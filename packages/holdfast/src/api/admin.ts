@@ -47,7 +47,8 @@ export function createStudio<Request = IncomingMessage>(
 }
 
 /**
- * Replays every unfinished saga with the given code, and reports calls that do not match the journal. Runs no
+ * Replays with the given code every saga that can run again: unfinished sagas, failed sagas that an operator can
+ * retry, and their completed children. Reports calls that do not match the journal. Runs no
  * steps and writes nothing, so you can call it against production before a deploy.
  *
  * @throws CONFIG_INVALID if an entry of `sagas` is not a result of `hf.saga` or `hf.cron`

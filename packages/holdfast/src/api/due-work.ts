@@ -5,25 +5,35 @@ import { PAUSED } from '../primitives/lease/pause.ts'
 import { type Sql, sql } from '../store/sql/sql.ts'
 import { isFirstOfKey } from '../workflows/saga/journal/debounce.ts'
 import { partitionsOf, scopeOf } from '../workflows/saga/journal/rows.ts'
+import { readScheduleRows } from '../workflows/saga/journal/schedule-rows.ts'
 import { IS_IN_FLIGHT } from '../workflows/saga/journal/tables.ts'
 import { isOverdue } from '../workflows/saga/runner/overdue.ts'
 import { begunInWindow } from '../workflows/saga/runner/rates.ts'
-import { latestTick } from '../workflows/saga/runner/recurring.ts'
+import { dueRun, type Recurring } from '../workflows/saga/runner/recurring.ts'
 import type { DefinedWork, Internals } from './internals.ts'
 
 /** Retries and sleeps that end within this time count as due, so that a drain includes the first retries. */
 const SOON_MS = 1_000
 
 export async function hasDueWork(owner: Internals, all: readonly DefinedWork[]): Promise<boolean> {
-  // Check the schedules first. A tick is recorded only after its saga exists.
-  for (const { recurring } of all) {
-    if (recurring === undefined) continue
-    const [row] = await owner.store.read<{ last_ms: unknown; now_ms: unknown }>(
-      sql`select last_tick_ms as last_ms, ${owner.store.dialect.nowMs} as now_ms
-        from ${owner.store.table('saga_schedule')} where name = ${recurring.name}`,
-    )
-    if (row === undefined || latestTick(recurring, Number(row.last_ms), Number(row.now_ms))) return true
-  }
+  const schedules = new Map(
+    all.flatMap(({ recurring }) => (recurring ? [[recurring.name, recurring] as const] : [])),
+  )
+  if (schedules.size === 0) return hasDueRows(owner, all)
+  const read = () => readScheduleRows(owner.store, [...schedules.keys()])
+  const before = await read()
+  if (
+    before.some((row) => dueRun(schedules.get(row.name) as Recurring, row)) ||
+    (await hasDueRows(owner, all))
+  )
+    return true
+  // A run that has ended meanwhile can make a missed tick due.
+  return (await read()).some(
+    ({ run }, i) => run?.id !== before[i]?.run?.id || run?.state !== before[i]?.run?.state,
+  )
+}
+
+async function hasDueRows(owner: Internals, all: readonly DefinedWork[]): Promise<boolean> {
   const rows = await owner.store.read<{ name: string }>(
     sql`select name from ${owner.store.table('lease')} where scope = ${PAUSED}`,
   )

@@ -4,13 +4,14 @@ import { CONTEXT_HEADER, restoreContext } from '../core/context/carrier.ts'
 import { checkArguments, isObject } from '../core/validation/arguments.ts'
 import { fromWire } from '../messaging/broker/envelope.ts'
 import { type RawHeader, toBytes } from '../messaging/broker/record.ts'
-import type { ConsumerDefinition } from '../messaging/inbox/consumer-options.ts'
+import { resolveGroups } from '../messaging/inbox/consumer-life-cycle.ts'
 import { handleMessage } from '../messaging/inbox/handle.ts'
 import { type ReceivedMessage, toStorableMessage } from '../messaging/inbox/received-message.ts'
 import { traceHandling } from '../messaging/inbox/trace-handling.ts'
 import { runForRequest } from '../primitives/callback/run-application-code.ts'
 import { refuseNesting } from '../store/orm/application-tx.ts'
 import type { Store } from '../store/store.ts'
+import type { DefinedConsumer } from './internals.ts'
 
 /** A record as your own client has received it. */
 export interface ClientRecord {
@@ -25,12 +26,14 @@ export interface ClientRecord {
   readonly routingKey?: string | undefined
 }
 
+const resolved = new WeakSet<DefinedConsumer>()
+
 export async function handleRecord(
   store: Store,
-  consumer: ConsumerDefinition,
+  consumer: DefinedConsumer,
   record: ClientRecord,
 ): Promise<void> {
-  const { topic, group, handler, batchHandler, handlerTimeoutMs: timeoutMs, isolation } = consumer
+  const { topic, handler, batchHandler, handlerTimeoutMs: timeoutMs, isolation } = consumer
   checkArguments('consumer.handle', isObject('record', record))
   const { id, key, value, headers = {}, routingKey } = record
   checkArguments(
@@ -58,6 +61,8 @@ export async function handleRecord(
   const message = toStorableMessage(
     fromWire(raw, { topic, id: ownId, orderKey: topic, storedAtMs: store.clock.now() }),
   )
+  if (!resolved.has(consumer)) await resolveGroups(store, [consumer])
+  resolved.add(consumer)
   const attempt = () =>
     runForRequest(store, timeoutMs, (supervisor) =>
       store.transaction(
@@ -74,6 +79,6 @@ export async function handleRecord(
         { ...supervisor.limits, isolation },
       ),
     )
-  const call = { group, topic, messages: [message], broker: undefined, attempt: undefined }
+  const call = { group: consumer.group, topic, messages: [message], broker: undefined, attempt: undefined }
   await restoreContext(store.context, message.headers[CONTEXT_HEADER], () => traceHandling(call, attempt))
 }

@@ -110,9 +110,9 @@ export interface Holdfast<Tx> extends AnyHoldfast {
     options?: SagaOptions<Input>,
   ): SagaDefinition<Tx, Input, Stored<Output>>
   /**
-   * Defines a schedule. At each tick, `work` commits exactly once, however many workers run it. After an
-   * outage, only the latest missed tick runs. `work` can also be a saga, which receives the tick as its
-   * input.
+   * Defines a schedule. At each tick, `work` commits exactly once, however many workers run it. Runs do
+   * not overlap: after a long run, a pause or an outage, only the latest missed tick runs. A changed expression
+   * begins when it is deployed. `work` can also be a saga, which receives the tick as its input.
    *
    * `schedule` is a cron expression with five or six fields, or a shortcut such as `@daily`.
    *

@@ -42,6 +42,10 @@ export interface AnyHoldfast {
 }
 
 export interface DefinedConsumer extends ConsumerDefinition {
+  /** The name in the application's code. */
+  readonly name: string
+  /** The consumer's first name. Valid only after `resolveGroups`. */
+  group: string
   /** The topic's own broker, if it names one. */
   readonly transport?: Transport | undefined
 }

@@ -171,8 +171,8 @@ export class MessageParts {
   }
 }
 
-function partNameOf({ topic, group }: DefinedConsumer): string {
-  return `consumer:${topic}/${group}`
+function partNameOf({ topic, name }: DefinedConsumer): string {
+  return `consumer:${topic}/${name}`
 }
 
 /** Calls `work` again after a failure, and after the time that it returns. */

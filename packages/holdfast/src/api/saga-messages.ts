@@ -132,6 +132,7 @@ export function defineSagaReplies(hf: AnyHoldfast, topic: string): WorkDefinitio
   const consumer: DefinedConsumer = {
     ...defaultsOf(ConsumerOptions),
     topic,
+    name: 'sagas',
     group: 'sagas',
     onFailure: 'skip',
     handler: async (tx, message) => void (await deliverReply(tx, message)),

@@ -24,7 +24,7 @@ import type { AnySaga, SagaContext, StartOptions, StepOptions } from '../workflo
 import { type SagaHandle, sagaHandle } from '../workflows/saga/handle.ts'
 import { SAGA_ID_LENGTH_MAX } from '../workflows/saga/journal/rows.ts'
 import { standardSchema } from '../workflows/saga/journal/value.ts'
-import { canParse } from '../workflows/saga/runner/recurring.ts'
+import { canParse } from '../workflows/saga/runner/ticks.ts'
 import { prepareStart, startAlone, startSteps } from '../workflows/saga/start.ts'
 import type { AnyHoldfast, Internals, WorkDefinition } from './internals.ts'
 import { INTERNALS, WORK } from './internals.ts'

@@ -263,8 +263,7 @@ export function defineTopic<Tx, E extends Events>(
   /** Returns undefined if no handler must run. */
   async function toEvent(
     tx: Transaction,
-    group: string,
-    { retentionMs }: { readonly retentionMs: number },
+    defined: TopicConsumer,
     message: ReceivedMessage,
     isWanted: (type: string) => boolean,
   ) {
@@ -272,6 +271,7 @@ export function defineTopic<Tx, E extends Events>(
     if (event === undefined) return undefined
     // The inbox has recorded the id of the record. `decode` may have found the producer's id inside it.
     if (event.id !== message.id) {
+      const { group, retentionMs } = (defined[WORK].consumer ?? defined[WORK].unsubscribed) as DefinedConsumer
       const record = idempotencyRecordOf(group, { topic, id: storableName(event.id) })
       if ((await writeIdempotencyRecord(tx, { ...record, retentionMs })).kind === 'repeated') return undefined
     }
@@ -289,7 +289,15 @@ export function defineTopic<Tx, E extends Events>(
   ): TopicConsumer {
     checkArguments(subject, isName('name', group, 150))
     checkArguments(subject, fitsWithTopic(group, topic))
-    const consumer = { ...work, topic, group, isRaw: decode !== undefined, maxPayloadBytes, transport }
+    const consumer = {
+      ...work,
+      topic,
+      name: group,
+      group,
+      isRaw: decode !== undefined,
+      maxPayloadBytes,
+      transport,
+    }
     return {
       [WORK]: subscribe ? { owner, consumer } : { owner, unsubscribed: consumer },
       handle: (record) => handleRecord(owner.store, consumer, record),
@@ -332,12 +340,13 @@ export function defineTopic<Tx, E extends Events>(
       )
       const tuning = resolveOptions('topic.consumer', SingleOptions, options)
       const handler: Handler = async (open, message, context) => {
-        const event = await toEvent(open, name, tuning, message, (type) => handlers.has(type))
+        const event = await toEvent(open, defined, message, (type) => handlers.has(type))
         if (event === undefined) return
         const { type, data, ...info } = event
         await handlers.get(type)?.(applicationTx<Tx>(open), data, { ...info, ...context })
       }
-      return define('topic.consumer', name, { ...tuning, handler, maxBatchSize: 1 })
+      const defined = define('topic.consumer', name, { ...tuning, handler, maxBatchSize: 1 })
+      return defined
     },
 
     batchConsumer(name, handler, options) {
@@ -345,11 +354,12 @@ export function defineTopic<Tx, E extends Events>(
       const tuning = resolveOptions('topic.batchConsumer', BatchOptions, options)
       const batchHandler: BatchHandler = async (open, messages, context) => {
         const received = []
-        for (const message of messages) received.push(await toEvent(open, name, tuning, message, () => true))
+        for (const message of messages) received.push(await toEvent(open, defined, message, () => true))
         const events = received.filter((event) => event !== undefined)
         if (events.length > 0) await handler(applicationTx<Tx>(open), events as ReceivedEvent<E>[], context)
       }
-      return define('topic.batchConsumer', name, { ...tuning, batchHandler })
+      const defined = define('topic.batchConsumer', name, { ...tuning, batchHandler })
+      return defined
     },
   }
 }

@@ -4,6 +4,7 @@ import { cleanUp } from '../admin/tables/cleanup.ts'
 import { withInfoAsDebug } from '../core/diagnostics/log.ts'
 import { isHoldfastError, isPermanent } from '../core/errors/errors.ts'
 import { anySignal, orAbort, throwIfAborted } from '../core/time/abort.ts'
+import { resolveGroups } from '../messaging/inbox/consumer-life-cycle.ts'
 import { CONSUMER_TTL_MS } from '../messaging/inbox/consumer-options.ts'
 import { RELAY_TTL_MS } from '../messaging/outbox/relay/relay-options.ts'
 import { createQueue, type WorkerQueue } from '../messaging/queue/store-queue.ts'
@@ -89,6 +90,8 @@ export class WorkerRun {
         await previous?.catch(() => {})
         // The other parts start after this check, so that missing tables or a late database are logged once.
         await requireSchema(store, { timeoutMs: 5_000, signal: life.stopping })
+        const consumers = all.flatMap(({ consumer, unsubscribed }) => consumer ?? unsubscribed ?? [])
+        await orAbort(resolveGroups(store, consumers), life.stopping)
         for (const [name, part] of others) this.#setPart(name, part)
         await runTogether(
           life,

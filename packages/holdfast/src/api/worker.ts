@@ -30,6 +30,10 @@ export interface Worker {
   /**
    * Stops accepting work, waits for the work in flight, and hands the rest to other workers. Each part waits
    * at most `drainTimeoutMs` (default: 10,000 for consumers, 5,000 for sagas and the relay).
+   *
+   * A step that takes longer is aborted, and runs again elsewhere without losing an attempt. During the wait,
+   * other workers run new sagas. Sagas that have begun, and events, wait if they share a partition with work in
+   * flight.
    * @example
    * ```ts
    * await worker.stop({ drainTimeoutMs: 20_000 })
@@ -155,6 +159,6 @@ function checkDefinitions(owner: Internals, definitions: readonly WorkDefinition
 
 function nameOf({ unsubscribed, consumer = unsubscribed, saga, recurring, part }: DefinedWork): string {
   if (recurring !== undefined) return `schedule "${recurring.name}"`
-  if (consumer !== undefined) return `consumer "${consumer.group}" of "${consumer.topic}"`
+  if (consumer !== undefined) return `consumer "${consumer.name}" of "${consumer.topic}"`
   return saga === undefined ? `"${part?.name}"` : `saga "${saga.name}"`
 }

@@ -56,6 +56,7 @@ export const commandSections: CommandSections = {
 export const GROUP_SUMMARIES: Readonly<Record<string, string>> = {
   'dead-letters': 'inspect, retry and purge messages that failed permanently',
   workers: 'list, pause and resume consumers and kinds of sagas',
+  consumers: 'rename and remove consumers',
   sessions: 'find and end database sessions that block others',
   messages: 'inspect waiting messages, and unblock their keys',
   sagas: 'inspect, signal, cancel and repair sagas',

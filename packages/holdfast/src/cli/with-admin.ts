@@ -35,15 +35,16 @@ export function changeCommand(
   noun: string,
 ): Promise<Report> {
   return withAdmin(invocation, async (admin) => {
-    const { ids, skipped } = await runAs(invocation, admin, request)
+    const { ids, skipped, warnings } = await runAs(invocation, admin, request)
     const isMissed = skipped.length > 0 || (ids.length === 0 && invocation.positionals.length > 0)
     return {
       exitCode: isMissed ? EXIT.problem : EXIT.ok,
       text: [
         describeChange(invocation, done, ids.length, noun),
+        ...(warnings ?? []).map((warning) => `  ${warning}`),
         ...skipped.map(({ id, label = id, reason }) => `  ${label}: ${reason}`),
       ],
-      data: { count: ids.length, ids, skipped, dryRun: hasFlag(invocation, 'dry-run') },
+      data: { count: ids.length, ids, skipped, warnings, dryRun: hasFlag(invocation, 'dry-run') },
     }
   })
 }

@@ -236,7 +236,7 @@ const purgeCommand: Command = {
 
 const checkUpgradeCommand: Command = {
   name: 'sagas check-upgrade',
-  summary: 'replay unfinished sagas against new code, and list the incompatible sagas',
+  summary: 'replay stored sagas against new code, and list the incompatible sagas',
   description: 'Runs no steps and writes nothing. Exits with 1 if the new code would break a saga.',
   options: {
     ...STORE_OPTIONS,
@@ -259,8 +259,12 @@ const checkUpgradeCommand: Command = {
     return withStore(invocation, async ({ store }) => {
       const report = await checkUpgrade(store, sagas)
       const text = [
-        ...report.problems.flatMap((p) => [`${p.id} (${p.name})`, ...indentStoredText(p.problem), '']),
-        `${report.checked} unfinished ${report.checked === 1 ? 'saga' : 'sagas'}, ${report.problems.length} would break`,
+        ...report.problems.flatMap((p) => [
+          `${p.id} (${p.name}), ${p.state}`,
+          ...indentStoredText(p.problem),
+          '',
+        ]),
+        `${report.checked} ${report.checked === 1 ? 'saga' : 'sagas'} replayed, ${report.problems.length} would break`,
       ]
       return { exitCode: report.problems.length > 0 ? EXIT.problem : EXIT.ok, text, data: report }
     })

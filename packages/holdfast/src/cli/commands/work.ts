@@ -1,6 +1,6 @@
 /** The commands that retry, pause and resume work, and that show what the workers do. */
 
-import type { Admin } from '../../admin/api/model.ts'
+import type { Admin, ConsumerFilter } from '../../admin/api/model.ts'
 import { printAge } from '../../core/text/print-age.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Invocation, type Report, textValue } from '../command.ts'
@@ -87,6 +87,73 @@ function pausing(verb: 'pause' | 'resume', summary: string): Command {
   }
 }
 
+const CONSUMER_OPTIONS: Command['options'] = {
+  ...STORE_OPTIONS,
+  topic: { type: 'string', value: 'TOPIC', summary: 'only in this topic; default: in all topics' },
+  'dry-run': DRY_RUN,
+}
+
+function consumerOf(invocation: Invocation): ConsumerFilter {
+  const topic = textValue(invocation, 'topic')
+  return { name: invocation.positionals[0] as string, ...(topic !== undefined && { topic }) }
+}
+
+const consumerCommands: readonly Command[] = [
+  {
+    name: 'consumers rename',
+    summary: 'give a consumer a new name, without losing or repeating an event',
+    description: 'Run it before you deploy the new name. Both names are then one consumer.',
+    positionals: ['NAME', 'NEW_NAME'],
+    options: CONSUMER_OPTIONS,
+    examples: [{ line: 'holdfast consumers rename points loyalty', does: 'prepare the deploy of "loyalty"' }],
+    run: (invocation) =>
+      changeCommand(
+        invocation,
+        {
+          action: 'consumers.rename',
+          filter: consumerOf(invocation),
+          to: invocation.positionals[1] as string,
+        },
+        'renamed',
+        'consumer',
+      ),
+  },
+  {
+    name: 'consumers remove',
+    summary: 'delete the waiting events and dead letters of a retired consumer',
+    description: 'Run it when no process has the consumer. If the consumer returns, it repeats nothing.',
+    positionals: ['NAME'],
+    options: CONSUMER_OPTIONS,
+    examples: [{ line: 'holdfast consumers remove crm --dry-run', does: 'count what would be deleted' }],
+    run: (invocation) =>
+      changeCommand(
+        invocation,
+        { action: 'consumers.remove', filter: consumerOf(invocation) },
+        'removed',
+        'consumer',
+      ),
+  },
+]
+
+function scheduling(verb: 'run' | 'retire', summary: string, done: string): Command {
+  return {
+    name: `schedules ${verb}`,
+    summary,
+    positionals: ['NAME'],
+    options: { ...STORE_OPTIONS, 'dry-run': DRY_RUN },
+    examples: [
+      { line: `holdfast schedules ${verb} report`, does: 'take the name from "holdfast schedules"' },
+    ],
+    run: (invocation) =>
+      changeCommand(
+        invocation,
+        { action: `schedules.${verb}`, filter: { name: invocation.positionals[0] as string } },
+        done,
+        'schedule',
+      ),
+  }
+}
+
 /** Defines a command that prints the result of one read as a table. */
 function listing<Row>(
   about: Pick<Command, 'name' | 'summary'> & Partial<Pick<Command, 'options'>>,
@@ -120,7 +187,7 @@ export const workCommands: readonly Command[] = [
     { name: 'workers list', summary: 'list the consumers and the kinds of sagas' },
     (admin) => admin.workers(),
     {
-      id: ({ id }) => id,
+      id: ({ id, name, formerNames }) => (formerNames.length === 0 ? id : `${id} (now ${name})`),
       processes: ({ processes }) => processes,
       state: ({ pausedBy, processes }) =>
         pausedBy === null ? (processes > 0 ? 'running' : 'not running') : `paused by ${pausedBy}`,
@@ -128,6 +195,7 @@ export const workCommands: readonly Command[] = [
   ),
   pausing('pause', 'stop a consumer or a kind of saga in all processes, after its work in flight'),
   pausing('resume', 'continue a paused consumer or kind of saga'),
+  ...consumerCommands,
   listing(
     { name: 'schedules', summary: 'list the schedules with their last and next run' },
     (admin) => admin.schedules(),
@@ -138,6 +206,8 @@ export const workCommands: readonly Command[] = [
       cron: ({ cron, timezone }) => `${cron} ${timezone}`,
     },
   ),
+  scheduling('run', 'run a schedule now, or when its unfinished run has ended', 'requested a run of'),
+  scheduling('retire', 'forget a schedule that you have deleted from the code', 'retired'),
   listing(
     { name: 'sessions list', summary: 'list the sessions for whose locks others wait' },
     (admin) => admin.blockers(),

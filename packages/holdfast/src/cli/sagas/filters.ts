@@ -60,8 +60,11 @@ export async function checkSelectedIds(
   { ids }: SagaSelection,
 ): Promise<void> {
   if (ids === undefined) return
-  const states = SAGA_STATES[action]
-  for (const { id, state } of await findSagas(store, ids)) {
+  for (const { id, state, status } of await findSagas(store, ids)) {
+    // A running saga can be forked only while it waits for matching code.
+    const states = SAGA_STATES[action].filter(
+      (one) => action !== 'sagas.fork' || one !== 'running' || status.endsWith('/code'),
+    )
     if (!states.includes(state))
       throw new HoldfastError('SAGA_STATE', {
         reason: `saga "${id}" is ${state}, not ${states.join(' or ')}`,

@@ -42,6 +42,7 @@ export function defineDelivery(
   const consumer = {
     ...defaultsOf(ConsumerOptions),
     topic,
+    name: group,
     group,
     concurrency,
     retry,

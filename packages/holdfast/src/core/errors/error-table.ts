@@ -643,7 +643,8 @@ const sagaErrors = {
       readonly called: string
     }) =>
       `the code of saga "${d.sagaId}" no longer matches its journal at ${d.place}:\n- journal: ${d.recorded}\n+ code:    ${d.called}`,
-    cause: 'During replay, the code made different calls than the journal recorded. The saga is stuck.',
+    cause:
+      'During replay, the code made different calls than the journal recorded. The saga waits for matching code.',
     remedy: 'Deploy the old code, or use `s.patched`.',
   },
   SAGA_TOO_LONG: {

@@ -6,6 +6,7 @@ import { BLOCKED, PARKED, READY } from '../../admin/api/queries/delivery.ts'
 import { FAILURES } from '../../admin/api/queries/gave-up.ts'
 import { parseStatus } from '../../admin/api/queries/saga-summaries.ts'
 import { UNFINISHED } from '../../admin/api/queries/sagas.ts'
+import { readSchedules } from '../../admin/api/queries/workers.ts'
 import { readGroupStats } from '../../messaging/queue/stats.ts'
 import { selectNames } from '../../store/select-names.ts'
 import { sql } from '../../store/sql/sql.ts'
@@ -39,6 +40,15 @@ export const GAUGES = {
     help: 'Dead letters, stuck sagas and failed sagas that wait for an operator.',
   },
   sagas: { name: 'holdfast.sagas', help: 'Sagas that have not ended.' },
+  mismatchedSagas: {
+    name: 'holdfast.sagas_mismatched',
+    help: 'Sagas that wait for code that matches their journal.',
+  },
+  overdue: {
+    name: 'holdfast.schedule.overdue',
+    help: '1 if a tick of the schedule is due and has not started.',
+  },
+  scheduleLag: { name: 'holdfast.schedule.lag', help: 'Time since the first missed tick.', unit: 's' },
   endedSagas: {
     name: 'holdfast.sagas_recently_ended',
     help: 'Sagas that have ended in the last five minutes.',
@@ -131,6 +141,25 @@ export const SOURCES: readonly Source[] = [
     name: 'sagas',
     count: GAUGES.sagas,
     read: counting(UNFINISHED, ({ name, status }) => ({ saga: name, state: parseStatus(status).state })),
+  },
+  {
+    name: 'mismatched_sagas',
+    count: GAUGES.mismatchedSagas,
+    read: counting({ ...UNFINISHED, includes: (status) => status.endsWith('/code') }, ({ name }) => ({
+      saga: name,
+    })),
+  },
+  {
+    name: 'schedules',
+    count: GAUGES.overdue,
+    age: GAUGES.scheduleLag,
+    read: async (reader) => ({
+      amounts: (await readSchedules(reader)).map(({ name, lagMs }) => ({
+        labels: { schedule: name },
+        count: { value: Math.sign(lagMs), isCapped: false },
+        oldestAgeMs: lagMs,
+      })),
+    }),
   },
   {
     name: 'ended_sagas',

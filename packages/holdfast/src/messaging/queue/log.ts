@@ -138,22 +138,38 @@ async function insertGroup(tx: Transaction, { topic, group, from, partitions }: 
     sql`select cast(next_offset as text) as next_offset from ${store.table('queue_head')}`,
   )
   const end = BigInt(head?.next_offset ?? 0)
-  if (from === 'earliest') await tx.execute(addPending(store, sql`g.id = ${id} and m.log_offset < ${end}`))
+  const [removed] = await tx.query<{ at: string }>(
+    sql`select cast(removed_at_offset as text) as at from ${store.table('consumer')} where topic = ${topic} and name = ${group} and removed_at_offset is not null`,
+  )
+  if (from === 'earliest' || removed !== undefined)
+    await tx.execute(
+      addPending(
+        store,
+        sql`g.id = ${id} and m.log_offset >= ${BigInt(removed?.at ?? 0)} and m.log_offset < ${end}`,
+      ),
+    )
   await reserveOffsets(tx, 0)
   await tx.execute(addPending(store, sql`g.id = ${id} and m.log_offset >= ${end}`))
   return id
 }
 
-/** Deletes the group before its pending rows, so that no append can add further rows. */
-export async function removeGroup(store: Store, { topic, group }: GroupName): Promise<void> {
-  const remove = async (tx: Transaction) => {
-    await reserveOffsets(tx, 0)
-    return tx.query<{ id: string }>(
-      sql`delete from ${store.table('queue_group')} where topic = ${topic} and group_name = ${group} returning id`,
-    )
-  }
-  for (const { id } of await store.transaction(remove, { isolation: 'read-committed' }))
-    await store.autocommit(sql`delete from ${store.table('queue_pending')} where group_id = ${id}`, {
-      timeoutMs: REGISTER_MS,
-    })
+/**
+ * Deletes a group, and stores the offset at which it resumes if it returns. Deletes the backlog before it locks
+ * the head, so that a long backlog does not stop the queue. Needs the lock of the topic.
+ */
+export async function deleteGroup(tx: Transaction, { topic, group }: GroupName): Promise<void> {
+  const { table } = tx.store
+  const [found] = await tx.query<{ id: string }>(
+    sql`select id from ${table('queue_group')} where topic = ${topic} and group_name = ${group}`,
+  )
+  if (found === undefined) return
+  const deletePending = sql`delete from ${table('queue_pending')} where group_id = ${found.id}`
+  await tx.execute(deletePending)
+  const { first } = await reserveOffsets(tx, 0)
+  await tx.execute(deletePending)
+  await tx.execute(sql`delete from ${table('queue_group')} where id = ${found.id}`)
+  await tx.execute(
+    sql`insert into ${table('consumer')} (topic, name, group_name, removed_at_offset) values (${topic}, ${group}, ${group}, ${first})
+      on conflict (topic, name) do update set removed_at_offset = excluded.removed_at_offset`,
+  )
 }

@@ -54,7 +54,8 @@ export function topicsInLog({ table }: Store): Sql {
  */
 export async function sweep(store: Store, signal: AbortSignal): Promise<{ removed: number; more: boolean }> {
   const { table, dialect } = store
-  const isRead = sql`exists (select 1 from ${table('queue_group')} where topic = t.topic)`
+  const isRead = sql`(exists (select 1 from ${table('queue_group')} where topic = t.topic)
+    or m.log_offset < ${removedBefore(store, sql`t.topic`)})`
   // This read avoids a write transaction if there is nothing to delete.
   const oldest = await store.read<AgedRow & { topic: string; is_finished: unknown }>(
     replanned(
@@ -118,17 +119,22 @@ async function removeOld(tx: Transaction, topic: string): Promise<number> {
   return count
 }
 
-/** Returns the first offset that a group has not finished: undefined if there is none, and 0 without groups. */
+/** Returns the first offset that a group has not finished: undefined if there is none. See also `removedBefore`. */
 async function firstNeeded(tx: Transaction, topic: string): Promise<bigint | undefined> {
   const { store } = tx
-  const [row] = await tx.query<{ partitions: unknown; first: string | null }>(
+  const [row] = await tx.query<{ partitions: unknown; unread: string; first: string | null }>(
     replanned(
-      sql`select count(*) as partitions, cast(min((select min(log_offset) from ${store.table('queue_pending')} where group_id = g.id and partition_no = p.number)) as text) as first
+      sql`select count(*) as partitions, cast(${removedBefore(store, sql`${topic}`)} as text) as unread, cast(min((select min(log_offset) from ${store.table('queue_pending')} where group_id = g.id and partition_no = p.number)) as text) as first
         from ${groupPartitions(store)} and g.topic = ${topic}`,
     ),
   )
-  if (Number(row?.partitions) === 0) return 0n
+  if (Number(row?.partitions) === 0) return BigInt(row?.unread ?? 0)
   return row?.first == null ? undefined : BigInt(row.first)
+}
+
+/** A topic without groups keeps its messages from this offset on. Earlier messages were for removed groups. */
+export function removedBefore({ table }: Store, topic: Sql): Sql {
+  return sql`(select coalesce(max(c.removed_at_offset), 0) from ${table('consumer')} as c where c.topic = ${topic})`
 }
 
 /** The FROM and WHERE clauses for each group `g` with each of its partitions `p.number`. */

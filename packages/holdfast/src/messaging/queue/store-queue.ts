@@ -15,10 +15,10 @@ import { every } from '../../primitives/worker/every.ts'
 import { runTogether } from '../../primitives/worker/run-together.ts'
 import type { Store } from '../../store/store.ts'
 import type { Broker, PublishResult } from '../broker/broker.ts'
-import { checkSubscription, resolveGroupOptions } from '../broker/check.ts'
+import { checkSubscription } from '../broker/check.ts'
 import { BrokerLifecycle } from '../broker/lifecycle.ts'
 import { Announcer } from '../outbox/announcements.ts'
-import { registerGroup, removeGroup } from './log.ts'
+import { registerGroup } from './log.ts'
 import { OriginVerifier } from './origin-verifier.ts'
 import { publishBatch } from './publish.ts'
 import { type Mover, QueueLoop } from './queue-loop.ts'
@@ -86,10 +86,6 @@ export interface StoreQueue extends Broker {
    * With `from: 'earliest'` (the default), it also receives the messages that are already in the queue.
    */
   declare(options: { topic: string; group: string; from?: 'earliest' | 'latest' }): Promise<void>
-  /**
-   * Deletes a group, so that the queue no longer keeps messages for it. Stop its consumers first.
-   */
-  removeGroup(options: { topic: string; group: string }): Promise<void>
   /** Deletes one batch of old messages per topic. Processes with subscriptions do this automatically. */
   sweep(): Promise<{ removed: number }>
   stats(): Promise<{ readonly groups: readonly GroupStats[] }>
@@ -175,7 +171,6 @@ export function createQueue(store: Store, options: ResolvedQueueOptions): Worker
       await registerGroup(store, { ...group, partitions }, lifecycle.signal)
     },
     prepareGroup: (group) => queue.declare(group),
-    removeGroup: async (group) => removeGroup(store, resolveGroupOptions('broker.removeGroup', group)),
     sweep: async () => ({ removed: (await sweep(store, lifecycle.signal)).removed }),
     stats: async () => ({ groups: await readGroupStats(store) }),
     close: () =>

@@ -8,6 +8,7 @@ import { queueFunctions } from './functions.ts'
  * - `queue_message` is the log. Offsets are unique across all topics.
  * - `queue_group` has one row per consumer group and topic. The ids are random, because a counter would reuse
  *   ids after a restore or failover.
+ * - `consumer` has one row for each name that a consumer has had (inbox/consumer-life-cycle.ts).
  * - `queue_pending` has one row per group and message that the group has not finished. Offsets are reused
  *   after a restore, so `appended_at_ms` is needed to identify the message.
  * - `queue_head` has one row. Whoever appends or adds a group changes it, and so locks it until COMMIT.
@@ -22,6 +23,7 @@ export const queueTables: Ddl = (names, { dialect, bigint, clustered, updated })
     `create table ${table('queue_head')} (id integer primary key, next_offset ${bigint} not null default 0, broker text)${updated}`,
     `create table ${table('queue_topic')} (topic text primary key, removed ${bigint} not null)`,
     `create table ${table('queue_group')} (id ${bigint} primary key, topic text not null, group_name text not null, partitions integer not null, unique (topic, group_name))`,
+    `create table ${table('consumer')} (topic text not null, name text not null, group_name text not null, renames integer not null default 0, removed_at_offset ${bigint}, primary key (topic, name))`,
     `create table ${table('queue_message')} (log_offset ${bigint} not null, published_at_ms ${bigint} not null, appended_at_ms ${bigint} not null, partition_no smallint not null, has_random_id smallint not null default 0, topic text not null, message_id text not null, message_key text, payload text not null, headers text, primary key (topic, log_offset))${clustered}`,
     `create table ${table('queue_pending')} (group_id ${bigint} not null, log_offset ${bigint} not null, appended_at_ms ${bigint} not null, partition_no integer not null, primary key (group_id, partition_no, log_offset))${clustered}${QUEUE_SETTINGS[dialect]}`,
     ...(dialect === 'postgres' ? queueFunctions(names) : []),

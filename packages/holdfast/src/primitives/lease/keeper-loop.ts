@@ -50,6 +50,8 @@ export interface KeptLeasesOptions extends LeaseCallbacks {
   readonly scope: string
   /** Each round reads this list again, so the caller may append names. */
   readonly names: readonly string[]
+  /** Further leases, which are shared out separately, so that each member keeps its fair share of `names`. */
+  readonly spares?: readonly string[] | undefined
   /** The name of the owner. It is stored exactly as given, so the caller must make it unique. */
   readonly owner: string
   readonly ttlMs: number
@@ -162,13 +164,7 @@ export class KeptLeases {
       return { waiting: false }
     }
     const step: RebalancePlan = share
-      ? planRebalance({
-          me: owner,
-          members: [...seen.members],
-          names,
-          holders: seen.holders,
-          leaving: new Set(this.#leaving.keys()),
-        })
+      ? this.#plan(seen)
       : { acquire: names.filter((name) => !seen.holders.has(name)), release: [], waiting: false }
     const granted = unclaimed.filter((lease) => seen.holders.has(lease.name)).map((lease) => lease.name)
     const wanted = [...step.acquire, ...granted]
@@ -183,6 +179,19 @@ export class KeptLeases {
     for (const name of step.release) this.#drainAndRelease(name)
     if (this.#leases.size !== before) this.#life.log.debug('leases gained', { held: this.#leases.size })
     return { waiting: step.waiting || gained.length < wanted.length }
+  }
+
+  #plan({ members, holders }: LeasePollResult): RebalancePlan {
+    const { owner, names, spares = [] } = this.#options
+    const plans = [names, spares].map((some) => {
+      const leaving = new Set(some.filter((name) => this.#leaving.has(name)))
+      return planRebalance({ me: owner, members: [...members], names: some, holders, leaving })
+    })
+    return {
+      acquire: plans.flatMap(({ acquire }) => acquire),
+      release: plans.flatMap(({ release }) => release),
+      waiting: plans.some(({ waiting }) => waiting),
+    }
   }
 
   /** Waits for the store's next poll, which also renews this keeper's leases if that is due. */

@@ -31,9 +31,10 @@ export async function every(
       activity.succeeded()
       if (result !== 'more') await pause(interval())
     } catch (error) {
-      if (stopping.aborted) return
+      if (stopping.aborted) break
       if (isPermanent(error)) throw error
       await pause(activity.failed(error))
     }
   }
+  activity.ended()
 }

@@ -94,7 +94,7 @@ describe.each(storeKinds)('after a clock was ahead, on %s', (kind) => {
   it('a schedule continues', async () => {
     const tick = saga('tick', async () => {})
     await store.execute(
-      `insert into holdfast_saga_schedule values ('often', ${Date.now() + HOUR_MS}, '', '')`,
+      `insert into holdfast_saga_schedule (name, last_tick_ms, cron, timezone) values ('often', ${Date.now() + HOUR_MS}, '* * * * * *', 'UTC')`,
     )
     await using _runner = await startRunner(store, [tick], {
       recurring: [{ name: 'often', cron: '* * * * * *', saga: tick }],

@@ -246,6 +246,7 @@ function entryOf(request: ActionRequest, actor: string): NewEntry {
     action: request.action,
     filter: {
       ...request.filter,
+      ...('to' in request && { to: request.to }),
       ...('name' in request && { signal: request.name }),
       ...(request.action === 'sagas.fork' && { from: request.from, newId: request.newId }),
     },

@@ -6,7 +6,7 @@ import { type SagaHandle, sagaHandle } from '../../../workflows/saga/handle.ts'
 import { isReply } from '../../../workflows/saga/message-step.ts'
 import type { SagaSummary } from '../model.ts'
 
-export type FoundSaga = Pick<SagaSummary, 'id' | 'name' | 'state'>
+export type FoundSaga = Pick<SagaSummary, 'id' | 'name' | 'state'> & { readonly status: string }
 
 /**
  * Returns the sagas in the order of `ids`. Does not read their journals, so it is cheap enough for polling.
@@ -18,7 +18,7 @@ export async function findSagas(
   names?: readonly string[],
 ): Promise<FoundSaga[]> {
   const rows = await store.read<FoundSaga>(
-    sql`select id, name, state from ${store.table('saga')} where ${store.dialect.isOneOf(sql`id`, 'text', ids)}`,
+    sql`select id, name, state, status from ${store.table('saga')} where ${store.dialect.isOneOf(sql`id`, 'text', ids)}`,
   )
   const found = new Map(rows.map((saga) => [saga.id, saga]))
   return ids.map((sagaId) => {

@@ -10,6 +10,8 @@ import type { BegunTransaction } from '../../../store/store.ts'
 import { forceCompensate, fork, retrySaga, skipStep } from '../../../workflows/saga/admin/operator-actions.ts'
 import { sagaHandle } from '../../../workflows/saga/handle.ts'
 import { SAGA_ID_LENGTH_MAX } from '../../../workflows/saga/journal/rows.ts'
+import { reopenRun } from '../../../workflows/saga/journal/schedule-rows.ts'
+import { IS_MISMATCHED } from '../../../workflows/saga/journal/tables.ts'
 import { isDeletableSaga, removeSagas } from '../../../workflows/saga/runner/retention.ts'
 import type {
   ActionRequest,
@@ -27,6 +29,7 @@ import { selectHolders } from '../queries/locks.ts'
 import { isSelected, scanSagas } from '../queries/sagas.ts'
 import { readTransactions, recoverTransaction } from '../queries/two-phase.ts'
 import { resultsOf, type Targets } from './items.ts'
+import { consumersToRemove, consumersToRename, schedulesToRetire, schedulesToRun } from './life-cycles.ts'
 import { sendSignal } from './named-sagas.ts'
 import { previewSagas } from './saga-previews.ts'
 import { failingMessages, fences, openDecisions, sessions, workers } from './waits.ts'
@@ -41,6 +44,14 @@ export function targetsOf(context: Context, request: ActionRequest, actor: strin
       return workers(context, fieldsOf(request.filter), actor)
     case 'workers.resume':
       return workers(context, fieldsOf(request.filter), null)
+    case 'consumers.remove':
+      return consumersToRemove(context, request.filter)
+    case 'consumers.rename':
+      return consumersToRename(context, request.filter, request.to)
+    case 'schedules.run':
+      return schedulesToRun(context, request.filter.name)
+    case 'schedules.retire':
+      return schedulesToRetire(context, request.filter.name)
     case 'sessions.end':
       return sessions(context, request.filter.ids)
     case 'fences.reset':
@@ -105,7 +116,7 @@ export const SAGA_STATES: Readonly<Record<SagaAction, readonly SagaStateName[]>>
   'sagas.compensate': ['stuck'],
   'sagas.cancel': ['running'],
   'sagas.signal': ['running', 'compensating', 'stuck'],
-  'sagas.fork': ['stuck', 'completed', 'failed', 'cancelled'],
+  'sagas.fork': ['running', 'stuck', 'completed', 'failed', 'cancelled'],
   'sagas.purge': ['completed', 'failed', 'cancelled'],
 }
 
@@ -123,15 +134,17 @@ function sagas(context: Context, request: SagaRequest): Targets {
   const isPurge = request.action === 'sagas.purge'
   // A saga might resume after the action is planned and get stuck on another step. The action must skip such
   // a saga. The end of `reason` identifies the step, so save it for comparison.
-  const stuckOn = states.includes('running')
-    ? sql`null`
-    : sql`case when state = 'stuck' then substr(reason, ${store.dialect.greatest}(1, length(reason) - 300)) end`
+  const stuckOn =
+    states.includes('running') && request.action !== 'sagas.fork'
+      ? sql`null`
+      : sql`case when state = 'stuck' then substr(reason, ${store.dialect.greatest}(1, length(reason) - 300)) end`
   const columns = sql`incarnation, ${stuckOn} as stuck_on`
   const seenOf = ({ incarnation, stuck_on }: SeenSaga) =>
     `${incarnation}${stuck_on === null ? '' : createHash('sha1').update(stuck_on).digest('base64url')}`
   const applies = allOf(
     isPurge && isDeletableSaga(store, sql`s`),
     request.action === 'sagas.retry' && sql`(state = 'stuck' or cause is not null)`,
+    request.action === 'sagas.fork' && sql`(state <> 'running' or ${IS_MISMATCHED})`,
   )
   async function scan(reader: BoundedReader): Promise<Scan> {
     const all = await scanSagas(reader, filter, states)
@@ -178,7 +191,7 @@ function sagas(context: Context, request: SagaRequest): Targets {
   }
 }
 
-function applyToSaga(tx: BegunTransaction, request: SagaRequest, id: string): Promise<unknown> {
+async function applyToSaga(tx: BegunTransaction, request: SagaRequest, id: string): Promise<unknown> {
   if (request.action === 'sagas.signal')
     return sendSignal(tx.store, id, request.name, request.payload, { tx })
   if (request.action === 'sagas.cancel') return sagaHandle(tx.store, id).cancel({ tx })
@@ -187,6 +200,7 @@ function applyToSaga(tx: BegunTransaction, request: SagaRequest, id: string): Pr
     checkArguments('sagas.fork', isName('newId', newId, SAGA_ID_LENGTH_MAX)) // the default can be too long
     return fork(storeIn(tx), id, { from, newId })
   }
+  if (request.action !== 'sagas.compensate') await reopenRun(tx, id)
   if (request.action === 'sagas.skip') return skipStep(storeIn(tx), id, request.result)
   return (request.action === 'sagas.retry' ? retrySaga : forceCompensate)(storeIn(tx), id)
 }

@@ -18,7 +18,7 @@ import { readWorkers } from '../queries/workers.ts'
 import { type Item, resultsOf, type Targets } from './items.ts'
 
 /** Builds the targets of an action that changes one item at a time. `change` returns false to skip the item. */
-function oneByOne(
+export function oneByOne(
   select: () => Promise<readonly Item[]>,
   change: (...item: Item) => Promise<boolean>,
 ): Targets {
@@ -128,7 +128,11 @@ export function workers(
   return oneByOne(
     async () =>
       ((await read('lease', readWorkers)) ?? [])
-        .filter((worker) => (ids?.includes(worker.id) ?? true) && worker.name === (name ?? worker.name))
+        .filter(
+          (worker) =>
+            (ids?.includes(worker.id) ?? true) &&
+            [worker.name, ...worker.formerNames].includes(name ?? worker.name),
+        )
         .filter(({ pausedBy }) => (pausedBy === null) === (actor !== null))
         .map(({ id }) => [id, '']),
     (id) => (actor === null ? resumeScope(store, id) : pauseScope(store, id, actor)),

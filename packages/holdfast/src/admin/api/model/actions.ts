@@ -12,6 +12,12 @@ interface Ids {
   readonly ids: readonly string[]
 }
 
+/** Without `topic`, selects the consumers of this name in all topics. */
+export interface ConsumerFilter {
+  readonly name: string
+  readonly topic?: string
+}
+
 export type ActionRequest =
   | {
       /** `retry` ends the pause before the next attempt. `give-up` makes the message a dead letter. */
@@ -23,6 +29,15 @@ export type ActionRequest =
       readonly action: 'workers.pause' | 'workers.resume'
       readonly filter: ActionTarget<Ids | { readonly name: string }>
     }
+  /**
+   * Deletes the waiting events and dead letters of a consumer that no process runs. If the consumer returns, it
+   * receives only later events. A group on a broker stays, with its events.
+   */
+  | { readonly action: 'consumers.remove'; readonly filter: ConsumerFilter }
+  /** Makes `to` a further name of the consumer. Run it before any process uses that name. */
+  | { readonly action: 'consumers.rename'; readonly filter: ConsumerFilter; readonly to: string }
+  /** `run` requests one extra run, after an unfinished one. `retire` forgets a schedule that no process has. */
+  | { readonly action: 'schedules.run' | 'schedules.retire'; readonly filter: { readonly name: string } }
   /** The ids are a `BlockingSession.id`, the resource of a fence, or the id of a two-phase transaction. */
   | { readonly action: 'sessions.end' | 'fences.reset' | 'two-phase.forget'; readonly filter: Ids }
   /** Continues each saga at the step `from`, as a new saga. Default of `newId`: the id with a suffix. */

@@ -41,6 +41,9 @@ export interface Warning {
     | 'retry'
     | 'two-phase'
     | 'saga'
+    | 'mismatch'
+    | 'interrupted'
+    | 'schedule'
     | 'unreadable'
   /** A `note` describes a situation that may be intended. */
   readonly level: 'note' | 'warning'

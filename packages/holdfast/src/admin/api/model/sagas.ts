@@ -12,6 +12,7 @@ export type SagaStateName = 'running' | 'compensating' | 'stuck' | 'completed' |
  * - `queue`: a concurrency or rate limit delays the saga.
  * - `runner`: the saga is due, but no runner has loaded it.
  * - `step`: a runner is executing the saga.
+ * - `code`: the journal does not match the code, so the saga waits for a worker with another version.
  */
 export type SagaWait =
   | 'operator'
@@ -23,6 +24,7 @@ export type SagaWait =
   | 'queue'
   | 'runner'
   | 'step'
+  | 'code'
 
 export type SagaAction = `sagas.${'retry' | 'skip' | 'compensate' | 'cancel' | 'signal' | 'fork' | 'purge'}`
 

@@ -35,6 +35,8 @@ export interface WorkerView {
   readonly kind: 'consumer' | 'saga'
   /** The consumer group, or the name of the saga. */
   readonly name: string
+  /** The earlier names of a renamed consumer. `id`, metrics and brokers keep the first. */
+  readonly formerNames: readonly string[]
   readonly topic: string | null
   /** The number of processes that have it in their list now. */
   readonly processes: number
@@ -46,10 +48,13 @@ export interface ScheduleView {
   readonly name: string
   readonly cron: string
   readonly timezone: string
-  /** The saga of the latest tick. Null before the first tick, and after that saga was deleted. */
+  /** The saga of the latest run. Null before the first tick, and after that saga was deleted. */
   readonly last: { readonly atMs: number; readonly sagaId: string; readonly state: string } | null
-  /** The next tick. It lies in the past if no worker runs the schedule. */
+  /** The next tick. It lies in the past if it is overdue. */
   readonly nextAtMs: number | null
+  /** For how long the next tick, or a run that an operator has requested, is overdue. Otherwise 0. */
+  readonly lagMs: number
+  readonly isPaused: boolean
 }
 
 /** A PostgreSQL session for whose locks other sessions have waited for at least a second. */

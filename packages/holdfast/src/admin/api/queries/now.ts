@@ -3,6 +3,7 @@ import { readGroupStats } from '../../../messaging/queue/stats.ts'
 import type { DeliveryOverview, Now, Warning } from '../model.ts'
 import { ANY_PART, type BoundedReader, type Context, exactReader } from '../paging/reader.ts'
 import { listBlockers, readDatabase } from './database.ts'
+import { findDelayedByDeploys } from './delayed-by-deploys.ts'
 import { readOutboxes, readParkedGroups } from './delivery.ts'
 import { readGaveUp } from './gave-up.ts'
 import { listLocks } from './locks.ts'
@@ -26,7 +27,7 @@ const FINDERS: Readonly<Record<string, readonly ((reader: BoundedReader) => Prom
   queue: [findUnconsumed, findUnmatchedTopics],
   inbox: [findUnattendedParked],
   'dead-letter': [findUnattendedRetries],
-  saga: [withoutRunner],
+  saga: [withoutRunner, findDelayedByDeploys],
 }
 
 /**

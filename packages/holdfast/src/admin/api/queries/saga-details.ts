@@ -131,7 +131,7 @@ function actionsOf(
     // While the saga waits for a reply, offer this action only if a parallel branch waits for a signal.
     'sagas.signal': state === 'running' && (waitsFor !== 'reply' || awaitedSignals.length > 0),
     'sagas.cancel': state === 'running' && !cancelRequested && Number(row.pivots) === 0,
-    'sagas.fork': state !== 'running' && state !== 'compensating',
+    'sagas.fork': (state !== 'running' || waitsFor === 'code') && state !== 'compensating',
     'sagas.purge': state === 'completed' || state === 'failed' || state === 'cancelled',
   }
   return (Object.keys(applies) as SagaAction[]).filter((action) => applies[action])

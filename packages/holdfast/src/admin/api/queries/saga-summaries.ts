@@ -89,6 +89,7 @@ function explain(row: SummaryRow, dueAtMs: number | null, nowMs: number): string
       return recorded
   }
   if (Number(row.is_paused) === 1) return `an operator has paused the sagas named "${name}"`
+  if (parseStatus(row.status).waitsFor === 'code') return `it waits for ${reason}`
   if (runner === null)
     return `no runner holds its partition ${row.partition_name}; start a runner that knows the saga "${name}"`
   if (failure !== null) return `a call has failed and is retried: ${failure}`

@@ -2,12 +2,13 @@ import { isHoldfastError } from '../../../core/errors/errors.ts'
 import { plural } from '../../../core/text/plural.ts'
 import { printAge } from '../../../core/text/print-age.ts'
 import { outboxOf, outboxSource } from '../../../messaging/dead-letters/source.ts'
-import { groupPartitions, topicsInLog } from '../../../messaging/queue/retention.ts'
+import { groupPartitions, removedBefore, topicsInLog } from '../../../messaging/queue/retention.ts'
 import { isPaused } from '../../../primitives/lease/pause.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import { countGroups, type Group, type Grouping, mergeGroups } from '../paging/groups.ts'
 import { type BoundedReader, exactReader } from '../paging/reader.ts'
+import { findDelayedByDeploys } from './delayed-by-deploys.ts'
 import { BLOCKED, DELAYED, PARKED, READY } from './delivery.ts'
 import { type PreparedStatus, readPrepared, readTwoPhase, type TwoPhaseStatus } from './two-phase.ts'
 import { readPausedScopes } from './workers.ts'
@@ -15,7 +16,17 @@ import { readPausedScopes } from './workers.ts'
 /** Waiting work that no process handles, or a consumer group whose topic has never had a message. */
 export interface Unattended {
   /** The kind of problem. These values do not change between releases, so scripts can rely on them. */
-  readonly kind: 'outbox' | 'group' | 'parked' | 'topic' | 'empty-topic' | 'retry' | 'two-phase'
+  readonly kind:
+    | 'outbox'
+    | 'group'
+    | 'parked'
+    | 'topic'
+    | 'empty-topic'
+    | 'retry'
+    | 'two-phase'
+    | 'mismatch'
+    | 'interrupted'
+    | 'schedule'
   /** A `note` describes a situation that may be intended. */
   readonly level: 'note' | 'warning'
   /** The affected component, such as `outbox "default"`. `status --max-lag` uses the same names. */
@@ -28,7 +39,7 @@ export interface Unattended {
 
 /**
  * Finds waiting work that no process handles. For example, a message is reported if no worker holds the lease
- * of its partition. Does not check sagas.
+ * of its partition. sagas-in-flight.ts finds the sagas without a runner.
  */
 export async function readUnattended(store: Store): Promise<Unattended[]> {
   const found: Unattended[] = []
@@ -39,8 +50,9 @@ export async function readUnattended(store: Store): Promise<Unattended[]> {
     findUnattendedParked,
     findUnmatchedTopics,
     findUnattendedRetries,
+    findDelayedByDeploys,
   ])
-    found.push(...(await ifMigrated(() => find(reader))))
+    found.push(...(await ifMigrated<Unattended>(() => find(reader))))
   return [
     ...found,
     ...findOldTwoPhase(await ifMigrated(() => readTwoPhase(store)), await readPrepared(store)),
@@ -88,7 +100,7 @@ export async function findUnconsumed({ store }: BoundedReader): Promise<Unattend
     subject: `group "${row.group_name}" of topic "${row.topic}"`,
     found: `${waiting(row)} in the topic "${row.topic}" for the group "${row.group_name}", and no consumer of this group holds their partitions`,
     advice:
-      'start a process with this consumer, or see why it does not work; remove a retired group with `databaseBroker(hf).removeGroup`',
+      'start a process with this consumer, or see why it does not work; if it is retired, run "holdfast consumers remove"',
     oldestAgeMs: waitingAgeMs(row),
   }))
 }
@@ -121,8 +133,8 @@ export async function findUnmatchedTopics({ store, maxCount }: BoundedReader): P
   // Only the messages of a topic without groups are counted, because the log can be long.
   const topics = await store.read<Omit<Topic, 'groups'>>(
     sql`select topic, case when (select min(log_offset) ${log}) is null then (select removed from ${table('queue_topic')} where topic = known.topic) else 1 end as published,
-        case when ${isRead} then 0 else (select count(*) from (select 1 ${log} limit ${maxCount + 1}) as counted) end as messages,
-        ${dialect.nowMs} - (select appended_at_ms ${log} order by log_offset limit 1) as oldest
+        case when ${isRead} then 0 else (select count(*) from (select 1 ${log} and log_offset >= ${removedBefore(store, sql`known.topic`)} limit ${maxCount + 1}) as counted) end as messages,
+        ${dialect.nowMs} - (select appended_at_ms ${log} and log_offset >= ${removedBefore(store, sql`known.topic`)} order by log_offset limit 1) as oldest
       from (select topic from ${topicsInLog(store)} union select topic from ${table('queue_topic')}) as known order by topic`,
   )
   const readers = await store.read<{ topic: string; group_name: string }>(

@@ -1,8 +1,10 @@
 /** Reads the consumers, the kinds of sagas and the schedules that processes run. */
 
+import { REMOVED, readConsumerNames } from '../../../messaging/inbox/consumer-life-cycle.ts'
 import { PAUSED } from '../../../primitives/lease/pause.ts'
 import { sql } from '../../../store/sql/sql.ts'
-import { nextTick } from '../../../workflows/saga/runner/recurring.ts'
+import { parseRunId, readScheduleRows } from '../../../workflows/saga/journal/schedule-rows.ts'
+import { nextTick } from '../../../workflows/saga/runner/ticks.ts'
 import type { ScheduleView, WorkerView } from '../model.ts'
 import type { BoundedReader } from '../paging/reader.ts'
 
@@ -15,15 +17,18 @@ export async function readWorkers({ store, nowMs }: BoundedReader): Promise<Work
     sql`select id, (select count(*) from ${lease} where scope = id || '/members' and until_ms > ${nowMs}) as processes,
         (select owner from ${lease} where scope = ${PAUSED} and name = id) as paused_by
       from (select distinct scope as id from ${lease}
-        where (scope like 'inbox/%' or scope like 'saga/%') and scope not like '%/members') as scopes
+        where (scope like 'inbox/%' or scope like 'saga/%') and scope not like '%/members' and owner <> ${REMOVED}) as scopes
       order by id limit ${SHOWN_MAX}`,
   )
+  const known = await readConsumerNames(store)
   return rows.map(({ id, processes, paused_by }) => {
     const [, name = id.slice('saga/'.length), topic = null] = /^inbox\/(.*)\/([^/]*)$/.exec(id) ?? []
+    const names = known.filter((row) => row.topic === topic && row.group === name).map((row) => row.name)
     return {
       id,
       kind: topic === null ? 'saga' : 'consumer',
-      name,
+      name: names.at(-1) ?? name,
+      formerNames: names.slice(0, -1),
       topic,
       processes: Number(processes),
       pausedBy: paused_by,
@@ -32,22 +37,16 @@ export async function readWorkers({ store, nowMs }: BoundedReader): Promise<Work
 }
 
 export async function readSchedules({ store }: BoundedReader): Promise<ScheduleView[]> {
-  const rows = await store.read<Record<'name' | 'cron' | 'timezone' | 'last_tick_ms', string>>(
-    sql`select name, cron, timezone, last_tick_ms from ${store.table('saga_schedule')} order by name limit ${SHOWN_MAX}`,
-  )
-  const ticks = rows.map(({ last_tick_ms }) => new Date(Number(last_tick_ms)))
-  const ids = rows.map(({ name }, i) => `${name}@${ticks[i]?.toISOString()}`)
-  const sagas = await store.read<{ id: string; state: string }>(
-    sql`select id, state from ${store.table('saga')} where ${store.dialect.isOneOf(sql`id`, 'text', ids)}`,
-  )
-  return rows.map(({ name, cron, timezone }, i) => {
-    const [tick, saga] = [ticks[i] as Date, sagas.find(({ id }) => id === ids[i])]
+  return (await readScheduleRows(store)).map(({ name, cron, timezone, run, isPaused, ...row }) => {
+    const nextAtMs = nextTick(cron, timezone, new Date(row.lastTickMs))?.getTime() ?? null
     return {
       name,
       cron,
       timezone,
-      last: saga === undefined ? null : { atMs: tick.getTime(), sagaId: saga.id, state: saga.state },
-      nextAtMs: nextTick(cron, timezone, tick)?.getTime() ?? null,
+      last: run && { atMs: parseRunId(run.id)?.atMs ?? row.lastTickMs, sagaId: run.id, state: run.state },
+      nextAtMs,
+      lagMs: Math.max(0, row.nowMs - Math.min(nextAtMs ?? Infinity, row.requestedAtMs ?? Infinity)),
+      isPaused,
     }
   })
 }

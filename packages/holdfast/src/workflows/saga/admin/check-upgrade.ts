@@ -1,6 +1,6 @@
 import { silentLog } from '../../../core/diagnostics/log.ts'
 import { decodeResult } from '../../../core/validation/codec.ts'
-import { sql } from '../../../store/sql/sql.ts'
+import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import { StepTransactions } from '../attempts/step-transactions.ts'
 import { contextOf } from '../calls/context-of.ts'
@@ -17,6 +17,8 @@ import { SAGA_COLUMNS, type StoredSaga, toSagaRow } from '../journal/saga-column
 export interface UpgradeProblem {
   readonly id: string
   readonly name: string
+  /** `completed` for a child that its parent may compensate. `failed` matters only if you retry the saga. */
+  readonly state: SagaRow['state']
   readonly problem: string
 }
 
@@ -28,8 +30,10 @@ export interface UpgradeReport {
 const BATCH = 200
 
 /**
- * Replays every unfinished saga with the given code, and reports calls that do not match the journal,
- * including calls in flight. Runs no steps and writes nothing: each replay stops at the first new call.
+ * Replays every saga that a runner may still replay, and reports calls that do not match the journal, including
+ * calls in flight. These are the unfinished sagas, those that an operator can retry, and their completed
+ * descendants, which are replayed to compensate them. Runs no steps and writes nothing: each replay stops at the
+ * first new call.
  */
 export async function checkUpgrade(store: Store, sagas: readonly AnySaga[]): Promise<UpgradeReport> {
   const known = new Map(sagas.map((saga) => [saga.name, saga]))
@@ -38,7 +42,7 @@ export async function checkUpgrade(store: Store, sagas: readonly AnySaga[]): Pro
   let after = ''
   for (;;) {
     const rows = await store.read<StoredSaga>(
-      sql`select ${SAGA_COLUMNS} from ${store.table('saga')} where ended_at_ms is null and id > ${after} order by id limit ${BATCH}`,
+      sql`select ${SAGA_COLUMNS} from ${store.table('saga')} as s where ${isReplayable(store)} and id > ${after} order by id limit ${BATCH}`,
     )
     if (rows.length === 0) return { checked, problems }
     after = (rows.at(-1) as StoredSaga).id
@@ -52,9 +56,17 @@ export async function checkUpgrade(store: Store, sagas: readonly AnySaga[]): Pro
         definition === undefined
           ? `the module has no saga "${row.name}"`
           : await replay(store, definition, row, calls.get(row.incarnation) ?? [])
-      if (problem !== undefined) problems.push({ id: row.id, name: row.name, problem })
+      if (problem !== undefined) problems.push({ id: row.id, name: row.name, state: row.state, problem })
     }
   }
+}
+
+function isReplayable({ table }: Store): Sql {
+  const isOpen = sql`(ended_at_ms is null or cause is not null)`
+  return sql`(${isOpen} or (state = 'completed' and parent_id is not null and exists (with recursive above as (
+      select parent_id, ended_at_ms, cause from ${table('saga')} where id = s.parent_id
+      union select p.parent_id, p.ended_at_ms, p.cause from above join ${table('saga')} as p on p.id = above.parent_id
+    ) select 1 from above where ${isOpen})))`
 }
 
 async function replay(

@@ -75,18 +75,21 @@ export function fork(
 ): Promise<void> {
   return change(store, async (tx) => {
     const saga = await lockSagaRow(tx, id)
-    if (!saga.hasEnded && saga.state !== 'stuck')
+    const waitsForCode = saga.mismatchedAtMs !== null // the caller excludes sagas that a runner has in memory
+    const recorded: Partial<StuckReason> & { continuedAs?: string } = JSON.parse(
+      saga.reason?.startsWith('{') ? saga.reason : '{}',
+    )
+    if (!saga.hasEnded && saga.state !== 'stuck' && !waitsForCode)
       throw new HoldfastError('SAGA_STATE', {
         reason: `saga "${id}" is ${saga.state}; only a saga that has ended or is stuck can be forked`,
       })
-    const { continuedAs } = JSON.parse(saga.reason ?? '{}') as { continuedAs?: string }
+    const { continuedAs, phase: stuckIn } = recorded
     if (continuedAs !== undefined)
       throw new HoldfastError('SAGA_STATE', {
         reason: `saga "${id}" was already forked and continued as "${continuedAs}"`,
       })
     const calls = await callsOf(tx, saga)
     const hasCompensated = calls.some(({ kind }) => kind === 'compensate')
-    const stuckIn = (JSON.parse(saga.reason ?? '{}') as Partial<StuckReason>).phase
     if (!saga.hasEnded && (hasCompensated || stuckIn === 'compensate' || stuckIn === 'cancel'))
       throw new HoldfastError('SAGA_STATE', {
         reason: `saga "${id}" has not finished a compensation; retry it or skip the step first`,
@@ -111,7 +114,7 @@ export function fork(
     const reason = JSON.stringify({ name: 'Fork', message: `continued as "${newId}"`, continuedAs: newId })
     const { table, dialect } = store
     await tx.execute(
-      sql`update ${table('saga')} set reason = ${reason}, state = case when state = 'stuck' then 'failed' else state end,
+      sql`update ${table('saga')} set reason = ${reason}, mismatched_at_ms = null, state = case when ended_at_ms is null then 'failed' else state end,
         ended_at_ms = coalesce(ended_at_ms, ${dialect.nowMs}) where id = ${id}`,
     )
   })

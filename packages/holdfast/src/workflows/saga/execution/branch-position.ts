@@ -233,7 +233,7 @@ export class BranchPosition {
     return false
   }
 
-  /** Checks that a replayed call has its original input. If not, marks the saga stuck and returns false. */
+  /** Checks that a replayed call has its original input. If not, reports the mismatch and returns false. */
   isSameInput(call: PositionedCall, hash: string | null): boolean {
     const { row } = call
     if (row === undefined || row.inputHash === hash) return true

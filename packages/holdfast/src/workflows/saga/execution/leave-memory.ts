@@ -1,6 +1,7 @@
 /** The last write of a run, after which the runner removes the saga from memory. */
 
 import { type ErrorRecord, isRefusal, recordError, restoreError } from '../../../core/error-record.ts'
+import type { HoldfastError } from '../../../core/errors/errors.ts'
 import type { OpenAttempts } from '../attempts/late-attempts.ts'
 import { markUnknown } from '../journal/call-statements.ts'
 import {
@@ -12,7 +13,7 @@ import {
 } from '../journal/journal.ts'
 import { withChildren } from '../journal/journal-tree.ts'
 import { planRetry } from '../journal/retry-plan.ts'
-import type { SagaChange, SagaEnd, SagaRow } from '../journal/rows.ts'
+import { MISMATCH, type SagaChange, type SagaEnd, type SagaRow } from '../journal/rows.ts'
 import { announceEnd } from '../journal/signals.ts'
 import type { RecordedCalls } from './recorded-calls.ts'
 import type { RunEnvironment } from './run-environment.ts'
@@ -89,6 +90,32 @@ export async function logFailed(
     ...(plan?.refusal && { obstacle: plan.refusal }),
     error: restoreError(record),
   })
+}
+
+const REPLAY_DELAY = { minMs: 5_000, maxMs: 300_000 }
+
+/**
+ * Logs a new mismatch, and returns the change that parks the saga. The delay is the age of the mismatch, so it
+ * doubles with each replay. The saga's deadline does not shorten it, because compensating needs the code too.
+ */
+export function awaitMatchingCode(
+  { env, row }: LeavingRun,
+  error: HoldfastError<'SAGA_CHANGED'>,
+): Partial<SagaChange> {
+  const { place, recorded, called } = error.details
+  const nowMs = env.nowMs()
+  const ageMs = nowMs - (row.mismatchedAtMs ?? nowMs)
+  if (row.mismatchedAtMs === null)
+    env.log.warn('saga waits for a worker whose code matches its journal', {
+      saga: row.id,
+      name: row.name,
+      error,
+    })
+  return {
+    held: false,
+    dueAtMs: nowMs + Math.min(REPLAY_DELAY.maxMs, Math.max(REPLAY_DELAY.minMs, ageMs)),
+    reason: `${MISMATCH}at ${place}, journal: ${recorded}, code: ${called}`,
+  }
 }
 
 function writeChange(

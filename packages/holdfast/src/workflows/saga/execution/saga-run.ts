@@ -39,7 +39,15 @@ import {
 import { CANCEL, readUnreadOf, type Signal } from '../journal/signals.ts'
 import { ActiveCalls, never } from './active-calls.ts'
 import { Cancellation } from './cancellation.ts'
-import { drop, isLost, leaveMemory, logFailed, logStuck, writeStuck } from './leave-memory.ts'
+import {
+  awaitMatchingCode,
+  drop,
+  isLost,
+  leaveMemory,
+  logFailed,
+  logStuck,
+  writeStuck,
+} from './leave-memory.ts'
 import { Mailbox } from './mailbox.ts'
 import { RecordedCalls } from './recorded-calls.ts'
 import { retryStatement } from './retry-statement.ts'
@@ -105,7 +113,7 @@ export class SagaRun {
     }
     this.calls = new RecordedCalls(found.calls)
     this.cancellation = new Cancellation(row.id, this.calls)
-    this.#hasProgress = row.crashes === 0
+    this.#hasProgress = row.crashes + row.interruptions === 0 && row.mismatchedAtMs === null
     this.mailbox = new Mailbox(found.signals, found.calls)
     this.#activity = new ActiveCalls({
       nowMs: () => env.nowMs(),
@@ -143,8 +151,8 @@ export class SagaRun {
   // --- journal writes and replay ---------------------------------------------------------------------------
 
   /**
-   * Checks that a finished branch has replayed all its recorded calls. If the code skipped a call, marks the
-   * saga as stuck and returns false.
+   * Checks that a finished branch has replayed all its recorded calls. If the code skipped a call, reports the
+   * mismatch and returns false.
    */
   checkReplayed(path: string, options?: { isNested: boolean }): boolean {
     const skipped = this.calls.firstUnreplayed(path, options)
@@ -375,17 +383,21 @@ export class SagaRun {
     const step = at && this.calls.get(at.position)?.step
     const call = at?.phase === 'do' ? `step "${step}"` : `${at?.phase} of step "${step}"`
     const reason: StuckReason = { ...recordError(error, at && call), ...at }
-    // The results of other calls in flight will not be recorded, so mark their outcome as unknown.
-    for (const call of [...this.calls])
-      if (call.stage === STAGE.begun && this.attempts.has(call.position) && call.position !== at?.position)
-        this.put({ ...call, attempts: call.attempts + 1, outcome: 'failed' })
+    this.#abandonCalls(at?.position)
     void this.#leaveStuck(reason)
     this.cancellation.abortCalls(error)
   }
 
+  /** The results of calls in flight will not be recorded, so marks their outcome as unknown. */
+  #abandonCalls(except?: string): void {
+    for (const call of [...this.calls])
+      if (call.stage === STAGE.begun && this.attempts.has(call.position) && call.position !== except)
+        this.put({ ...call, attempts: call.attempts + 1, outcome: 'failed' })
+    this.attempts.keep(this.row.incarnation)
+  }
+
   async #leaveStuck(reason: StuckReason): Promise<void> {
     const text = JSON.stringify(reason)
-    this.attempts.keep(this.row.incarnation)
     const isWritten = await this.#leaveWith(this.change({ state: 'stuck', held: false, reason: text }), {
       state: 'stuck',
       output: null,
@@ -458,9 +470,14 @@ export class SagaRun {
     clearTimeout(this.#parkTimer)
   }
 
+  /** Parks the saga, because another process may have the code that matches its journal. */
   codeChanged(place: string, recorded: string, called: string): void {
     const error = new HoldfastError('SAGA_CHANGED', { sagaId: this.id, place, recorded, called })
     this.changed ??= error
-    if (!this.env.dry) this.stuck(error, undefined)
+    if (this.env.alwaysReplay) this.stuck(error, undefined) // a test must fail, and not replay until it passes
+    if (this.env.dry || this.#over) return
+    this.#abandonCalls()
+    void this.#leaveWith(this.change(awaitMatchingCode(this, error)), undefined)
+    this.cancellation.abortCalls(error)
   }
 }

@@ -5,7 +5,7 @@ import type { Store, Transaction } from '../../../store/store.ts'
 import { CALL, callValues, insertCallsFrom, upsertCallsFrom } from './call-statements.ts'
 import { columns, columnsOf, rowsOf } from './columns.ts'
 import { ownedLeases } from './owned-leases.ts'
-import type { CallRow, NewSaga, SagaChange } from './rows.ts'
+import { type CallRow, MISMATCH, type NewSaga, type SagaChange } from './rows.ts'
 import { insertStartsFrom, START, startValues } from './start-statements.ts'
 
 /**
@@ -138,6 +138,7 @@ async function readIncarnations(tx: Transaction, statement: Sql | undefined): Pr
 
 const HELD = sql.raw(' join held on held.name = g.guard and held.epoch = g.guard_epoch')
 const HELD_AND_NOT_AHEAD = sql`${HELD} and g.incarnation <> all (array(select incarnation from ahead))`
+const IS_MISMATCH = sql.raw(`excluded.reason like '${MISMATCH}%'`)
 const NOTHING = sql.raw('')
 /** Sets a time limit for the row locks of this statement and of the rest of its transaction. */
 const limitLockWaits = (ms: number) =>
@@ -177,7 +178,8 @@ function upsertChanges(store: Store, changes: readonly SagaWrites[], join: Sql):
   return sql`insert into ${store.table('saga')} as current (${sql.names(CHANGE)})
     select ${columnsOf(CHANGE)} from ${rows}${join} where 1 = 1 on conflict (id) do update set state = excluded.state,
     held_epoch = excluded.held_epoch, due_at_ms = excluded.due_at_ms, ended_at_ms = excluded.ended_at_ms,
-    output = excluded.output, reason = excluded.reason, crashes = 0
+    output = excluded.output, reason = excluded.reason, crashes = 0, interruptions = 0,
+    mismatched_at_ms = case when ${IS_MISMATCH} then coalesce(current.mismatched_at_ms, ${store.dialect.nowMs}) end
     where current.incarnation = excluded.incarnation and current.held_epoch is not null`
 }
 

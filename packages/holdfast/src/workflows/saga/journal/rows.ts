@@ -14,12 +14,33 @@ export function scopeOf(name: string): string {
   return `saga/${name}`
 }
 
+/**
+ * No id is hashed to these further partitions. A stopping runner can therefore release them at once, even if
+ * long steps keep all its other partitions. See runner/pass-on.ts.
+ */
+const SPARE_PARTITIONS = 4
+
+/** Returns the partitions of a definition. The spare partitions come last. */
 export function partitionsOf(name: string): string[] {
-  return Array.from({ length: SAGA_PARTITIONS }, (_, i) => `${name}/${i}`)
+  return Array.from({ length: SAGA_PARTITIONS + SPARE_PARTITIONS }, (_, i) => `${name}/${i}`)
 }
 
+export function isSpare(partition: string): boolean {
+  return Number(partition.slice(partition.lastIndexOf('/') + 1)) >= SAGA_PARTITIONS
+}
+
+export function sagaOfPartition(partition: string): string {
+  return partition.slice(0, partition.lastIndexOf('/'))
+}
+
+/** The priority of a schedule's run. It is above all priorities that applications can set. */
+export const TICK_PRIORITY = 1_001
+
+/** The `reason` of a saga begins with this text while its journal does not match the code. */
+export const MISMATCH = 'matching code: '
+
 export function scopeOfPartition(partition: string): string {
-  return scopeOf(partition.slice(0, partition.lastIndexOf('/')))
+  return scopeOf(sagaOfPartition(partition))
 }
 
 /**
@@ -126,6 +147,10 @@ export interface SagaRow {
   readonly hasBegun: boolean
   /** How many times in a row the saga was interrupted by a runner crash or a lost lease. */
   readonly crashes: number
+  /** How many times in a row an orderly stop has aborted the saga's step. */
+  readonly interruptions: number
+  /** Since when the journal does not match the code, or null. */
+  readonly mismatchedAtMs: number | null
   readonly priority: number
   readonly startedAtMs: number
   readonly deadlineAtMs: number | null

@@ -10,6 +10,8 @@ export interface StoredSaga {
   readonly state: SagaState
   readonly begun: unknown
   readonly crashes: unknown
+  readonly interruptions: unknown
+  readonly mismatched_at_ms: unknown
   readonly priority: unknown
   readonly started_at_ms: unknown
   readonly deadline_at_ms: unknown
@@ -21,7 +23,7 @@ export interface StoredSaga {
 }
 
 export const SAGA_COLUMNS = sql.raw(
-  'id, incarnation, name, partition_name, state, begun, crashes, priority, started_at_ms, deadline_at_ms, parent_id, flow_key, input, continues, context',
+  'id, incarnation, name, partition_name, state, begun, crashes, interruptions, mismatched_at_ms, priority, started_at_ms, deadline_at_ms, parent_id, flow_key, input, continues, context',
 )
 
 export function toSagaRow(row: StoredSaga): SagaRow {
@@ -33,6 +35,8 @@ export function toSagaRow(row: StoredSaga): SagaRow {
     state: row.state,
     hasBegun: Number(row.begun) === 1,
     crashes: Number(row.crashes),
+    interruptions: Number(row.interruptions),
+    mismatchedAtMs: row.mismatched_at_ms === null ? null : Number(row.mismatched_at_ms),
     priority: Number(row.priority),
     startedAtMs: Number(row.started_at_ms),
     deadlineAtMs: row.deadline_at_ms === null ? null : Number(row.deadline_at_ms),

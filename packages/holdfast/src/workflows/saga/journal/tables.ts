@@ -8,6 +8,8 @@ const AUTO_INCREMENT = {
   sqlite: 'integer primary key autoincrement',
 }
 
+const INTERRUPTED_OFTEN = 'interruptions >= 3'
+
 /**
  * `saga`: one row per saga.
  * - `due_at_ms`: the time at which the saga resumes. Null if it waits for an event.
@@ -18,6 +20,8 @@ const AUTO_INCREMENT = {
  * - `kept_ms`: how long the cleanup has extended `retention_ms`, because an ancestor had not ended.
  * - `flow_key`: the `saga_key` if its definition has limits. Otherwise null.
  * - `debounce_key`: set if the definition has `debounce`. See debounce.ts, also for the index `saga_debounce`.
+ * - `mismatched_at_ms`: since when the journal does not match the code of the runners that have replayed it.
+ * - `interruptions`: how many orderly stops in a row have aborted `interrupted_step`. Only operators read it.
  * - `urgency`: among due sagas, the highest value is loaded first. The index `saga_poll` has a condition on
  *   it that is always true, so that the planner does not prefer that index to `saga_urgency`.
  * - `poll_at_ms`: the time at which a runner must load the saga. Generated from the columns above.
@@ -32,7 +36,7 @@ const AUTO_INCREMENT = {
  * `saga_signal`: the events sent to sagas. `unread_in` is the saga's partition until a runner has seen it.
  * `refusal` tells operators why a call has set the signal aside.
  * `saga_flow`: the current window of each key with a rate limit.
- * `saga_schedule`: the latest scheduled time for which each recurring saga was started.
+ * `saga_schedule`: the current expression of each schedule, and its latest run. See runner/recurring.ts.
  *
  * Columns that never change come first. If an update stays on its page, PostgreSQL does not log that prefix.
  */
@@ -60,6 +64,9 @@ export const sagaTables: Ddl = ({ table, index }, { dialect, bigint, clustered, 
   begun smallint not null default 0,
   crashes integer not null default 0,
   cancel smallint not null default 0,
+  interruptions integer not null default 0,
+  interrupted_step text,
+  mismatched_at_ms ${bigint},
   due_at_ms ${bigint},
   held_epoch ${bigint},
   ended_at_ms ${bigint},
@@ -78,6 +85,7 @@ export const sagaTables: Ddl = ({ table, index }, { dialect, bigint, clustered, 
     when ended_at_ms is not null then ''
     when state = 'stuck' then '/operator'
     when held_epoch is not null then '/step'
+    when mismatched_at_ms is not null then '/code'
     when reason like '%retry of %' then '/retry'
     when reason like '%the reply to "%' then '/reply'
     when reason like '%signal "%' then '/signal'
@@ -92,6 +100,7 @@ export const sagaTables: Ddl = ({ table, index }, { dialect, bigint, clustered, 
   `create index ${index('saga_limited')} on ${table('saga')} (name, urgency, flow_key, poll_at_ms) where poll_at_ms is not null and flow_key is not null`,
   `create unique index ${index('saga_debounce')} on ${table('saga')} (name, debounce_key, nullif(begun, 1)) where debounce_key is not null and ended_at_ms is null`,
   `create index ${index('saga_deadline')} on ${table('saga')} (name, deadline_at_ms) where deadline_at_ms is not null and poll_at_ms is not null and cancel = 0`,
+  `create index ${index('saga_interrupted')} on ${table('saga')} (name) where ${INTERRUPTED_OFTEN}`,
   `create index ${index('saga_cause')} on ${table('saga')} (name, cause, started_at_ms, id) where cause is not null`,
   `create index ${index('saga_status')} on ${table('saga')} (status, name, started_at_ms, id) where status is not null`,
   `create index ${index('saga_ended')} on ${table('saga')} (ended_at_ms) where ended_at_ms is not null`,
@@ -132,7 +141,7 @@ export const sagaTables: Ddl = ({ table, index }, { dialect, bigint, clustered, 
   unique (incarnation, name, id)
 )`,
   `create index ${index('saga_signal_unread')} on ${table('saga_signal')} (unread_in, number) where unread_in is not null`,
-  `create table ${table('saga_schedule')} (name text primary key, last_tick_ms ${bigint} not null, cron text not null, timezone text not null)${clustered}`,
+  `create table ${table('saga_schedule')} (name text primary key, last_tick_ms ${bigint} not null, cron text not null, timezone text not null, saga_name text not null default '', runners text not null default '[]', run_id text, requested_at_ms ${bigint})${clustered}`,
   `create table ${table('saga_flow')} (flow_key text primary key, window_at_ms ${bigint} not null, window_ms ${bigint} not null, used integer not null)${clustered}`,
   `create index ${index('saga_flow_expiry')} on ${table('saga_flow')} ((window_at_ms + window_ms))`,
 ]
@@ -151,4 +160,20 @@ export const IS_STUCK = sql.raw("status = 'stuck/operator'")
 export const IS_HELD = waitsFor('step')
 
 /** Matches the sagas that have not ended and are not stuck. Uses the index `saga_status`. */
-export const IS_IN_FLIGHT = waitsFor('step', 'retry', 'reply', 'signal', 'child', 'timer', 'queue', 'runner')
+export const IS_IN_FLIGHT = waitsFor(
+  'step',
+  'retry',
+  'reply',
+  'signal',
+  'child',
+  'timer',
+  'queue',
+  'runner',
+  'code',
+)
+
+/** Matches the sagas that wait for code that matches their journal. Uses the index `saga_status`. */
+export const IS_MISMATCHED = waitsFor('code')
+
+/** Matches the sagas whose step is interrupted again and again. Uses the index `saga_interrupted`. */
+export const IS_INTERRUPTED_OFTEN = sql.raw(INTERRUPTED_OFTEN)

@@ -9,6 +9,7 @@ import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../../store/store.ts'
 import type { AnySaga } from '../definition.ts'
 import { isFirstOfKey } from '../journal/debounce.ts'
+import { stoppingPartitions } from './pass-on.ts'
 import { begunInWindow } from './rates.ts'
 import { type Candidate, freeSlots, type Usage } from './schedule.ts'
 
@@ -39,7 +40,9 @@ export function readHeads(
       order by urgency desc limit 1)`
   const lanes = sql`lanes as (select g.part, ${below(sql`100000`)} as urgency from ${given}
     union all select g.part, ${below(sql`g.urgency`)} from lanes as g where g.urgency is not null)`
-  const inLane = sql`partition_name = lane.part and urgency = lane.urgency`
+  // A stopping runner loads nothing, so no slot must stay free for its sagas.
+  const isOpen = limited ? sql` and lane.part not in ${stoppingPartitions(tx.store, limited.name)}` : sql``
+  const inLane = sql`partition_name = lane.part and urgency = lane.urgency${isOpen}`
   const heads = headsOf(tx.store, sql`lanes`, inLane, search)
   return read(
     tx,
@@ -69,7 +72,8 @@ export function readHeadsOfKeys(
       union all select g.urgency, ${key(sql` and flow_key > g.flow_key`)} from lanes as g where g.flow_key is not null),
     free as (select * from lanes as g where g.flow_key is not null and not (${store.dialect.isOneOf(sql`g.flow_key`, 'text', full)})
       and (g.urgency % 2 = 1 or ${begunInWindow(store, saga.name, rate, sql`g.flow_key`)} < ${rate?.limit ?? 1}))`
-  const inLane = sql`name = ${saga.name} and urgency = lane.urgency and flow_key = lane.flow_key`
+  const inLane = sql`name = ${saga.name} and urgency = lane.urgency and flow_key = lane.flow_key
+    and partition_name not in ${stoppingPartitions(store, saga.name)}`
   const room = Math.min(search.room, freeSlots(usage), concurrencyPerKey)
   const heads = headsOf(store, sql`free`, inLane, { ...search, room })
   return read(tx, sql`with recursive ${lanes} ${select(store, heads, KEY_HEADS_MAX, saga)}`)
@@ -89,10 +93,12 @@ function headsOf(store: Store, lanes: Sql, inLane: Sql, { room, crashesRefused, 
     : sql`${lanes} as lane cross join ${table('saga')} as s on s.rowid in (select rowid ${first})`
 }
 
+/** `limit` applies to each definition, so that one definition cannot hide the others. */
 function select(store: Store, heads: Sql, limit: number, limited: AnySaga | undefined): Sql {
   return sql`select s.id, s.name, s.partition_name, s.flow_key, s.urgency, s.poll_at_ms, s.begun, s.cancel, s.crashes,
       ${begunInWindow(store, limited?.name ?? '', limited?.options.rate, sql`s.flow_key`)} as used
-    from ${heads} order by s.urgency desc, s.poll_at_ms limit ${limit}`
+    from (select s.*, row_number() over (partition by s.name order by s.urgency desc, s.poll_at_ms) as place from ${heads}) as s
+    where place <= ${limit}`
 }
 
 interface StoredCandidate

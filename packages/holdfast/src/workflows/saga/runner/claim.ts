@@ -7,7 +7,7 @@ import type { Store, Transaction } from '../../../store/store.ts'
 import type { AnySaga } from '../definition.ts'
 import { readCalls } from '../journal/call-statements.ts'
 import { ownedLeases } from '../journal/owned-leases.ts'
-import { type CallRow, partitionsOf, type SagaRow } from '../journal/rows.ts'
+import { type CallRow, partitionsOf, type SagaRow, sagaOfPartition } from '../journal/rows.ts'
 import { SAGA_COLUMNS, type StoredSaga, toSagaRow } from '../journal/saga-columns.ts'
 import { readSignals, type Signal } from '../journal/signals.ts'
 import { readHeads, readHeadsOfKeys, readUsage } from './candidates.ts'
@@ -56,12 +56,12 @@ export function claim(store: Store, options: ClaimOptions): Promise<ClaimedSaga[
 }
 
 async function pick(tx: Transaction, options: ClaimOptions): Promise<readonly Candidate[]> {
-  const { held, known, room, suspects } = options
+  const { held, known, suspects } = options
+  const room = Math.max(1, options.shares.free) // the run of a schedule needs no free slot
   const capacity = { ...options, partitions: new Set(held.map(({ name }) => name)) }
   const hasDebounce = [...known.values()].some((saga) => saga.options.debounce !== undefined)
   const search = { room, crashesRefused: crashesRefused(suspects), hasDebounce }
-  const definitionOf = (partition: string) =>
-    known.get(partition.slice(0, partition.lastIndexOf('/'))) as AnySaga
+  const definitionOf = (partition: string) => known.get(sagaOfPartition(partition)) as AnySaga
   const unlimited = [...capacity.partitions].filter((partition) => !definitionOf(partition).isLimited)
   const limited = [...new Set([...capacity.partitions].map(definitionOf))].filter((saga) => saga.isLimited)
   const candidates = new Map<string, Candidate>()
@@ -96,7 +96,7 @@ async function lockLimits(tx: Transaction, sagas: readonly AnySaga[]): Promise<v
 
 /**
  * Marks the sagas as held, and returns them in the given order. Skips locked rows, and sagas that a debounced
- * start has postponed since they were picked. Locks the leases FOR KEY SHARE, so that another runner cannot
+ * start has postponed or `passOn` has moved since they were picked. Locks the leases FOR KEY SHARE, so that another runner cannot
  * take over a partition during the load.
  */
 async function markHeld(
@@ -120,6 +120,7 @@ async function markHeld(
         held_epoch = (select epoch from ${table('lease')} as l where l.scope = 'saga/' || s.name and l.name = s.partition_name),
         flow_key = case when ${dialect.isOneOf(sql`s.name`, 'text', limited)} then coalesce(flow_key, '') end
       where id in (select id from ${table('saga')} where ${dialect.isOneOf(sql`id`, 'text', ids)} and poll_at_ms + 0 <= ${dialect.nowMs}
+        and ${dialect.isOneOf(sql`(partition_name || '')`, 'text', [...valid])}
         ${dialect.forUpdate({ skipLocked: dialect.skipLocked })}) returning ${SAGA_COLUMNS}`,
   )
   const byId = new Map(rows.map((row) => [row.id, toSagaRow(row)]))

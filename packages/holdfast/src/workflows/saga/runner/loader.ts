@@ -1,26 +1,31 @@
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { CLOCK_TOLERANCE_MS } from '../../../core/time/clock-tolerance.ts'
 import type { HeldLease } from '../../../primitives/lease/held-lease.ts'
+import { sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import { isNotApplied } from '../attempts/retry-policy.ts'
 import type { AnySaga } from '../definition.ts'
 import type { SagaRun } from '../execution/saga-run.ts'
 import type { Guard } from '../journal/journal-statements.ts'
+import { sagaOfPartition } from '../journal/rows.ts'
 import type { Signal } from '../journal/signals.ts'
 import { type ClaimedSaga, claim } from './claim.ts'
 import { EVENTS_MAX, markRead, type PollResult, pollPartitions, readEvents } from './events.ts'
 import { markOverdue } from './overdue.ts'
 import { guardOf, type Partitions } from './partitions.ts'
+import { forwardEvents } from './pass-on.ts'
 import { readHeld, release } from './release.ts'
 import type { SagasInMemory } from './sagas-in-memory.ts'
 import { SUSPECT_CRASHES } from './schedule.ts'
-import { wakeMisdated } from './wake-misdated.ts'
+import { wakeEarly } from './wake-early.ts'
 
 interface LoaderOptions {
   readonly store: Store
   readonly known: ReadonlyMap<string, AnySaga>
   readonly partitions: Partitions
   readonly runs: SagasInMemory
+  /** The names of the sagas that schedules start. */
+  readonly scheduled: ReadonlySet<string>
   start(claimed: ClaimedSaga, guard: Guard): SagaRun | undefined
 }
 
@@ -60,7 +65,7 @@ export class SagaLoader {
 
   /** Polls once. Returns true if there might be more sagas to load. */
   async poll(): Promise<boolean> {
-    const { store, partitions, runs } = this.#parts
+    const { store, partitions, runs, scheduled } = this.#parts
     const held = partitions.open()
     const names = held.map((lease) => lease.name)
     const { due, unread } = await this.#pollPartitions(names)
@@ -75,13 +80,17 @@ export class SagaLoader {
     const hasMoreEvents = unread.length > 0 && (await this.#deliverEvents(held, unread))
     if (due.length === 0) return hasMoreEvents
     if (clock.monotonic() >= this.#overdueAtMs) await this.#markOverdue(due)
-    const { room } = runs
-    runs.isBehind = room === 0
-    if (room === 0) return hasMoreEvents
-    const claimed = await this.#claim(due, room)
+    const roomIn = (partition: string): number => runs.roomFor(sagaOfPartition(partition))
+    const wanted = due.filter(
+      (partition) => roomIn(partition) > 0 || scheduled.has(sagaOfPartition(partition)),
+    )
+    runs.isBehind = due.some((partition) => roomIn(partition) === 0)
+    if (wanted.length === 0) return hasMoreEvents
+    const room = Math.max(1, Math.min(...wanted.map(roomIn)))
+    const claimed = await this.#claim(wanted)
     await failpoint('saga.claimed')
     for (const one of claimed) this.#start(one)
-    return hasMoreEvents || claimed.length === room
+    return hasMoreEvents || claimed.length >= room
   }
 
   async #markOverdue(due: readonly string[]): Promise<void> {
@@ -117,7 +126,7 @@ export class SagaLoader {
     const names = held.map(({ name }) => name)
     const lost = (await readHeld(store, names)).filter((id) => !runs.has(id))
     if (lost.length > 0) await release(store, held, lost)
-    if (this.#wasClockSetBack) for (const name of names) await wakeMisdated(store, name)
+    if (this.#wasClockSetBack) for (const name of names) await wakeEarly(store, name)
     this.#wasClockSetBack = false
   }
 
@@ -139,17 +148,21 @@ export class SagaLoader {
     for (const [run, signals] of byRun) run.receive(signals)
     const delivered = [...byRun.values()].flat()
     const marked = await markRead(store, held, { delivered, others })
+    if (marked < events.length) {
+      const numbers = events.map(({ number }) => number)
+      await forwardEvents(store, store.dialect.isOneOf(sql`number`, 'bigint', numbers))
+    }
     return marked > delivered.length || (marked > 0 && events.length === EVENTS_MAX)
   }
 
-  async #claim(due: readonly string[], room: number): Promise<ClaimedSaga[]> {
+  async #claim(due: readonly string[]): Promise<ClaimedSaga[]> {
     const { store, known, partitions, runs } = this.#parts
     this.#suspects = this.#suspects.filter((run) => !run.over)
     try {
       return await claim(store, {
         held: partitions.open().filter(({ name }) => due.includes(name)),
         known,
-        room,
+        shares: runs.shares.copy(),
         suspects: this.#suspects.filter((run) => !run.idle).map(({ row }) => row.crashes),
         isLeaving: (id) => runs.has(id),
       })
@@ -160,7 +173,7 @@ export class SagaLoader {
   }
 
   #start(claimed: ClaimedSaga): void {
-    const lease = this.#parts.partitions.open().find(({ name }) => name === claimed.row.partition)
+    const lease = this.#parts.partitions.held().find(({ name }) => name === claimed.row.partition)
     const run = lease && this.#parts.start(claimed, guardOf(lease))
     if (run === undefined) this.sweepSoon()
     else if (claimed.row.crashes >= SUSPECT_CRASHES) this.#suspects.push(run)

@@ -6,13 +6,15 @@ import { uniqueOwner } from '../../../primitives/lease/owner.ts'
 import { raiseEpoch } from '../../../primitives/lease/raise-epoch.ts'
 import { type LeasedPart, runPartitions } from '../../../primitives/lease/run-partitions.ts'
 import type { Life } from '../../../primitives/worker/background.ts'
+import { every } from '../../../primitives/worker/every.ts'
 import { runTogether } from '../../../primitives/worker/run-together.ts'
 import type { Store } from '../../../store/store.ts'
 import type { Guard } from '../journal/journal-statements.ts'
-import { partitionsOf, scopeOf } from '../journal/rows.ts'
+import { isSpare, partitionsOf, scopeOf } from '../journal/rows.ts'
+import { passOn } from './pass-on.ts'
 import { release } from './release.ts'
 import type { ResolvedRunner } from './runner-options.ts'
-import { wakeMisdated } from './wake-misdated.ts'
+import { wakeEarly } from './wake-early.ts'
 
 interface PartitionEvents {
   /** Called when the runner has taken over a partition and can start to load its sagas. */
@@ -24,6 +26,8 @@ interface PartitionEvents {
 
 /** If steps run for longer than this during a handover, their partition loads other sagas meanwhile. */
 const CLOSED_MS = 1_000
+/** How often a partition that waits for its steps passes new sagas on. */
+const PASS_ON_MS = 500
 
 export function guardOf({ name, owner, epoch }: HeldLease): Guard {
   return { partition: name, owner, epoch }
@@ -38,7 +42,7 @@ export class Partitions {
   readonly #life: Life
   readonly #store: Store
   readonly #options: ResolvedRunner
-  readonly #owner: string
+  readonly owner: string
   readonly #events: PartitionEvents
   readonly #names: ReadonlyMap<string, readonly string[]>
   readonly #leases = new Map<string, HeldLease>()
@@ -53,7 +57,7 @@ export class Partitions {
     this.#life = life
     this.#store = store
     this.#options = options
-    this.#owner = uniqueOwner(options.owner)
+    this.owner = uniqueOwner(options.owner)
     this.#events = events
     this.#names = new Map(options.sagas.map(({ name }) => [name, partitionsOf(name)]))
   }
@@ -68,8 +72,9 @@ export class Partitions {
         const life = { ...inner, started: () => void this.#pending.delete(scopeOf(name)) }
         return runPartitions(life, this.#store, {
           scope: scopeOf(name),
-          names: partitionsOf(name),
-          owner: this.#owner,
+          names: partitionsOf(name).filter((partition) => !isSpare(partition)),
+          spares: partitionsOf(name).filter(isSpare),
+          owner: this.owner,
           ttlMs,
           drainTimeoutMs: TIMER_MAX_MS, // each step has its own time limit
           open: (lease) => this.#open(lease),
@@ -89,7 +94,22 @@ export class Partitions {
       { once: true },
     )
     void this.#takeOver(lease)
-    return { drain: () => this.#drain(lease) }
+    return {
+      drain: async () => {
+        const drained = new AbortController()
+        if (lease.isHeld()) void this.#passOn(lease, drained.signal)
+        await this.#drain(lease).finally(() => drained.abort())
+      },
+    }
+  }
+
+  #passOn(lease: HeldLease, drained: AbortSignal): Promise<void> {
+    const { log } = this.#life
+    const life = { ...this.#life, stopping: drained, aborting: drained }
+    const task = { name: 'pass new sagas to other runners', intervalMs: PASS_ON_MS, isDelayed: true }
+    return every(life, task, async (signal) =>
+      this.isOpen(lease.name) ? undefined : passOn(this.#store, lease, signal),
+    ).catch((error: unknown) => log.warn(`cannot ${task.name}`, { error }))
   }
 
   /** Lets running steps finish. The first round of waiting does not hold up the partition's other sagas. */
@@ -107,7 +127,12 @@ export class Partitions {
   }
 
   get count(): number {
-    return this.#leases.size
+    return [...this.#leases.keys()].filter((name) => !isSpare(name)).length
+  }
+
+  /** Includes the partitions that the runner is handing over. */
+  held(): HeldLease[] {
+    return [...this.#leases.values()]
   }
 
   /** True if this runner has acquired its share of the partitions of every saga definition. */
@@ -170,7 +195,7 @@ export class Partitions {
       try {
         await failpoint('saga.takeover')
         await release(this.#store, [lease])
-        await wakeMisdated(this.#store, lease.name)
+        await wakeEarly(this.#store, lease.name)
         activity.succeeded()
         break
       } catch (error) {

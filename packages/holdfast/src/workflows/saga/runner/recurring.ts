@@ -1,11 +1,34 @@
-import { Cron } from 'croner'
-import { isPermanent } from '../../../core/errors/errors.ts'
+/**
+ * Starts the runs of schedules, by the store's clock. A run starts in the transaction that locks and advances
+ * the schedule's row, so any number of processes can run a schedule.
+ *
+ * - No run starts while the latest run is unfinished, or while its kind of saga is paused. Afterwards, as after
+ *   an outage, only the latest missed tick runs.
+ * - During a deploy, processes disagree about the expression. Each adds itself to the row's `runners`, and the
+ *   newest version with a live runner applies. If the last writer won, an old process that restarts would undo
+ *   the deploy. If both applied, a mailing that was moved would be sent twice.
+ * - A version begins when it takes over. Its earlier ticks were not missed, so they do not run.
+ */
+import { isHoldfastError, isPermanent } from '../../../core/errors/errors.ts'
 import { CLOCK_TOLERANCE_MS } from '../../../core/time/clock-tolerance.ts'
-import type { Life } from '../../../primitives/worker/background.ts'
-import { sql } from '../../../store/sql/sql.ts'
-import type { Store } from '../../../store/store.ts'
+import type { Activity, Life } from '../../../primitives/worker/background.ts'
+import type { Store, Transaction } from '../../../store/store.ts'
+import { runSteps } from '../../../store/transaction/steps.ts'
 import type { AnySaga } from '../definition.ts'
-import { startAlone } from '../start.ts'
+import { TICK_PRIORITY } from '../journal/rows.ts'
+import {
+  hasOpenRun,
+  liveRunners,
+  lockSchedule,
+  readScheduleRows,
+  runIdOf,
+  type ScheduleRow,
+  type ScheduleRunner,
+  type ScheduleVersion,
+  writeSchedule,
+} from '../journal/schedule-rows.ts'
+import { prepareStart, startSteps } from '../start.ts'
+import { latestTick, nextTick } from './ticks.ts'
 
 /** A saga that starts on a schedule. Each scheduled time is called a tick. */
 export interface Recurring {
@@ -19,130 +42,174 @@ export interface Recurring {
   readonly saga: AnySaga
 }
 
-export function canParse(cron: string, timezone: string | undefined): boolean {
-  try {
-    return nextTick(cron, timezone, new Date()) !== null
-  } catch {
-    return false
+/** Between ticks, the rows are read once for this many polls of the runner: each second by default. */
+const POLLS_PER_READ = 5
+
+/** The schedules of one runner. They share one read. */
+export class Schedules {
+  /** True once the store knows all schedules of this runner. */
+  isReady: boolean
+  readonly #store: Store
+  readonly #all: readonly OwnSchedule[]
+  readonly #intervalMs: number
+
+  constructor(
+    store: Store,
+    options: { readonly recurring: readonly Recurring[]; readonly pollIntervalMs: number },
+    owner: string,
+  ) {
+    this.#store = store
+    this.#all = options.recurring.map((recurring) => new OwnSchedule(store, recurring, owner))
+    this.#intervalMs = Math.min(60_000, options.pollIntervalMs * POLLS_PER_READ)
+    this.isReady = this.#all.length === 0
   }
-}
 
-/** Returns the first scheduled time after `after`, or null if none exists. */
-export function nextTick(cron: string, timezone: string | undefined, after: Date): Date | null {
-  return new Cron(cron, { timezone: timezone ?? 'UTC', paused: true }).nextRun(after)
-}
-
-/** Returns the latest scheduled time after `delayMs` and up to `nowMs`, or undefined if none exists. */
-export function latestTick(
-  { cron, timezone }: Pick<Recurring, 'cron' | 'timezone'>,
-  delayMs: number,
-  nowMs: number,
-): Date | undefined {
-  const next = (ms: number): Date | undefined => {
-    const tick = nextTick(cron, timezone, new Date(ms))
-    return tick !== null && tick.getTime() <= nowMs ? tick : undefined
-  }
-  let latest = next(delayMs)
-  if (latest === undefined) return undefined
-  // Search backwards from now, doubling the distance each time. Visiting every missed tick would be too slow,
-  // because a long outage can span millions of them.
-  for (let backMs = 1_000; nowMs - backMs > delayMs; backMs *= 2) {
-    const recent = next(nowMs - backMs)
-    if (recent === undefined) continue
-    latest = recent
-    break
-  }
-  for (let tick: Date | undefined = latest; tick !== undefined; tick = next(tick.getTime())) latest = tick
-  return latest
-}
-
-/** The store's clock is read again at least this often. */
-const POLL_MS = 600_000
-
-/**
- * Starts a saga at each tick of the schedule, by the store's clock. If ticks were missed during an outage,
- * only the latest of them starts a saga. The saga's id contains the tick, so the saga starts only once even
- * if many processes run the schedule.
- */
-export async function startRecurring(life: Life, store: Store, recurring: Recurring): Promise<void> {
-  const { name, cron, timezone, saga } = recurring
-  const { clock, stopping } = life
-  const activity = life.activity(`start a saga for the schedule "${name}"`)
-  while (!stopping.aborted) {
-    let waitMs: number
-    try {
-      const { lastMs, nowMs } = await readLastTick(store, recurring)
-      if (lastMs > nowMs + CLOCK_TOLERANCE_MS) {
-        // Rewind to slightly before now, so that a tick that has just become due is not skipped.
-        await rewindLastTick(store, name, { fromMs: lastMs, toMs: nowMs - CLOCK_TOLERANCE_MS })
-        continue
+  async run(life: Life): Promise<void> {
+    const { clock, stopping } = life
+    const names = this.#all.map(({ name }) => name)
+    const reading = life.activity('read the schedules')
+    const starting = names.map((name) => life.activity(`start a saga for the schedule "${name}"`))
+    /** Returns the time at which the work is due again. */
+    async function attempt(activity: Activity, work: () => Promise<number>): Promise<number> {
+      try {
+        const atMs = await work()
+        activity.succeeded()
+        return atMs
+      } catch (error) {
+        if (stopping.aborted) return 0
+        if (isPermanent(error)) throw error
+        return clock.monotonic() + activity.failed(error)
       }
-      const tick = latestTick(recurring, lastMs, nowMs)
-      if (tick !== undefined) {
-        const id = `${name}@${tick.toISOString()}`
-        await startAlone(store, saga, tick, { id }).catch((error: unknown) => {
-          // SAGA_ID_TAKEN is harmless here: another process has already started a saga for this tick,
-          // perhaps with an older version of the schedule.
-          if ((error as { code?: string }).code !== 'SAGA_ID_TAKEN') throw error
-        })
-        await writeLastTick(store, name, tick)
-      }
-      activity.succeeded()
-      const next = nextTick(cron, timezone, tick ?? new Date(nowMs))
-      if (next === null) return
-      waitMs = Math.min(POLL_MS, Math.max(1, next.getTime() - nowMs))
-    } catch (error) {
-      if (stopping.aborted) return
-      if (isPermanent(error)) throw error
-      waitMs = activity.failed(error)
     }
-    await clock.sleep(waitMs, stopping).catch(() => {})
+    while (names.length > 0 && !stopping.aborted) {
+      const nextAtMs = await attempt(reading, async () => {
+        const rows = new Map((await readScheduleRows(this.#store, names)).map((row) => [row.name, row]))
+        const readAtMs = clock.monotonic()
+        let atMs = readAtMs + this.#intervalMs
+        for (const [i, own] of this.#all.entries()) {
+          const visit = async () => readAtMs + (await own.visit(rows.get(own.name), stopping))
+          atMs = Math.min(atMs, await attempt(starting[i] as Activity, visit))
+        }
+        this.isReady = true
+        return atMs
+      })
+      await clock.sleep(Math.max(1, nextAtMs - clock.monotonic()), stopping).catch(() => {})
+    }
   }
 }
 
-/**
- * Returns the schedule's last handled time. A new schedule begins at the current time. The expression is
- * stored for operators.
- */
-async function readLastTick(
-  store: Store,
-  { name, cron, timezone = 'UTC' }: Recurring,
-): Promise<{ lastMs: number; nowMs: number }> {
-  const { dialect } = store
-  const schedule = store.table('saga_schedule')
-  const read = () =>
-    store.read<{ last_ms: number; now_ms: number }>(
-      sql`select last_tick_ms as last_ms, ${dialect.nowMs} as now_ms from ${schedule}
-        where name = ${name} and cron = ${cron} and timezone = ${timezone}`,
-    )
-  let [row] = await read()
-  while (row === undefined) {
-    await store.execute(
-      sql`insert into ${schedule} (name, last_tick_ms, cron, timezone) values (${name}, ${dialect.nowMs}, ${cron}, ${timezone})
-        on conflict (name) do update set cron = excluded.cron, timezone = excluded.timezone`,
-    )
-    row = (await read())[0]
+/** Returns the input of the run that a process with this definition must start now, if any. */
+export function dueRun(recurring: Recurring, row: ScheduleRow): Date | undefined {
+  if (!isSameVersion(versionOf(recurring), row) || row.isPaused || hasOpenRun(row)) return undefined
+  return row.requestedAtMs === null ? latestTick(row, row.lastTickMs, row.nowMs) : new Date(row.requestedAtMs)
+}
+
+class OwnSchedule {
+  readonly name: string
+  readonly #store: Store
+  readonly #recurring: Recurring
+  readonly #me: ScheduleRunner
+  /** The time of the last visit. If this version takes over again, it runs a tick that has passed since then. */
+  #visitedAtMs: number | undefined
+  #next = { afterMs: 0, atMs: 0 }
+
+  constructor(store: Store, recurring: Recurring, owner: string) {
+    this.name = recurring.name
+    this.#store = store
+    this.#recurring = recurring
+    this.#me = { ...versionOf(recurring), owner }
   }
-  return { lastMs: Number(row.last_ms), nowMs: Number(row.now_ms) }
+
+  /** Advances the schedule if `seen` calls for that. Returns the milliseconds until its next tick. */
+  async visit(seen: ScheduleRow | undefined, signal: AbortSignal): Promise<number> {
+    const { nowMs } =
+      seen === undefined || (await this.#needsWrite(seen))
+        ? await this.#store.transaction((tx) => this.#advance(tx), {
+            isolation: 'read-committed',
+            urgent: true,
+            signal,
+          })
+        : seen
+    this.#visitedAtMs = nowMs
+    return this.#tickAfter(nowMs) - nowMs
+  }
+
+  async #needsWrite(row: ScheduleRow): Promise<boolean> {
+    if (!this.#isListed(row)) return true
+    if (!isSameVersion(this.#me, row)) return !(await this.#isSuperseded(row))
+    if (row.lastTickMs > row.nowMs + CLOCK_TOLERANCE_MS) return true
+    const mayBeDue = row.requestedAtMs !== null || this.#tickAfter(row.lastTickMs) <= row.nowMs
+    return mayBeDue && dueRun(this.#recurring, row) !== undefined
+  }
+
+  async #advance(tx: Transaction): Promise<ScheduleRow> {
+    const me = this.#me
+    let row = await lockSchedule(tx, this.name, me)
+    if (!this.#isListed(row)) {
+      const live = await liveRunners(this.#store, row.runners, tx)
+      const same = live.findIndex((runner) => isSameVersion(runner, me))
+      row = { ...row, runners: live.toSpliced(same < 0 ? live.length : same, 0, me) }
+    }
+    if (!isSameVersion(me, row) && !(await this.#isSuperseded(row, tx))) {
+      const beginsAtMs = hasSameTicks(me, row) ? 0 : (this.#visitedAtMs ?? row.nowMs)
+      row = { ...row, ...versionOf(this.#recurring), lastTickMs: Math.max(row.lastTickMs, beginsAtMs) }
+    }
+    // After the clock was corrected, a value in the future would pause the schedule until that time. Rewind to
+    // slightly before now, so that a tick that has just become due is not skipped.
+    if (row.lastTickMs > row.nowMs + CLOCK_TOLERANCE_MS)
+      row = { ...row, lastTickMs: row.nowMs - CLOCK_TOLERANCE_MS }
+    const tick = dueRun(this.#recurring, row)
+    if (tick !== undefined) {
+      const lastTickMs = row.requestedAtMs === null ? tick.getTime() : row.lastTickMs
+      row = {
+        ...row,
+        lastTickMs,
+        requestedAtMs: null,
+        run: { id: await this.#start(tx, tick), state: 'running' },
+      }
+    }
+    await writeSchedule(tx, row)
+    return row
+  }
+
+  async #start(tx: Transaction, tick: Date): Promise<string> {
+    const id = runIdOf(this.name, tick)
+    const saga = await prepareStart(this.#store, this.#recurring.saga, tick, { id, priority: TICK_PRIORITY })
+    try {
+      await runSteps(startSteps(tx, saga))
+    } catch (error) {
+      // An older version of the schedule has run this tick, before the clock was set back.
+      if (!isHoldfastError(error, 'SAGA_ID_TAKEN')) throw error
+    }
+    return id
+  }
+
+  #isListed({ runners }: ScheduleRow): boolean {
+    return runners.some(({ owner }) => owner === this.#me.owner)
+  }
+
+  async #isSuperseded({ runners }: ScheduleRow, tx?: Transaction): Promise<boolean> {
+    const newer = runners.slice(runners.findLastIndex((runner) => isSameVersion(runner, this.#me)) + 1)
+    return (await liveRunners(this.#store, newer, tx)).length > 0
+  }
+
+  /** Remembers its result, because evaluating an expression in a time zone costs more than the read. */
+  #tickAfter(afterMs: number): number {
+    const { cron, timezone } = this.#me
+    if (afterMs < this.#next.afterMs || afterMs >= this.#next.atMs)
+      this.#next = { afterMs, atMs: nextTick(cron, timezone, new Date(afterMs))?.getTime() ?? Infinity }
+    return this.#next.atMs
+  }
 }
 
-async function writeLastTick(store: Store, name: string, tick: Date): Promise<void> {
-  const ms = tick.getTime()
-  await store.execute(
-    sql`update ${store.table('saga_schedule')} set last_tick_ms = ${ms} where name = ${name} and last_tick_ms < ${ms}`,
-  )
+function versionOf({ cron, timezone = 'UTC', saga }: Recurring): ScheduleVersion {
+  return { cron, timezone, saga: saga.name }
 }
 
-/**
- * Moves `last_tick_ms` back after the clock was corrected. A value in the future would pause the schedule
- * until that time. Does nothing if another process has already changed the value.
- */
-async function rewindLastTick(
-  store: Store,
-  name: string,
-  { fromMs, toMs }: { readonly fromMs: number; readonly toMs: number },
-): Promise<void> {
-  await store.execute(
-    sql`update ${store.table('saga_schedule')} set last_tick_ms = ${toMs} where name = ${name} and last_tick_ms = ${fromMs}`,
-  )
+function hasSameTicks(a: ScheduleVersion, b: ScheduleVersion): boolean {
+  return a.cron === b.cron && a.timezone === b.timezone
+}
+
+function isSameVersion(a: ScheduleVersion, b: ScheduleVersion): boolean {
+  return hasSameTicks(a, b) && a.saga === b.saga
 }

@@ -6,7 +6,10 @@ import type { Recurring } from './recurring.ts'
 
 /** The option `sagas` of `hf.worker`. */
 export interface SagaRunnerOptions {
-  /** The maximum number of sagas that run concurrently (default 100). Waiting sagas do not count. */
+  /**
+   * The maximum number of sagas that run concurrently (default 100). Waiting sagas do not count, and the run of
+   * a schedule may exceed it. One slot stays free for each kind of saga that has none, up to a tenth of all.
+   */
   readonly concurrency?: number | undefined
   /** The interval between two polls for sagas that other processes have started or woken. Default 200. */
   readonly pollIntervalMs?: number | undefined
@@ -20,8 +23,8 @@ export interface SagaRunnerOptions {
   /** How long to wait for an aborted step to end. After that, its outcome is unknown. Default 5,000. */
   readonly abandonTimeoutMs?: number | undefined
   /**
-   * Replays every saga after each call. Use it in tests, to find code that is not deterministic. Default
-   * false.
+   * Replays every saga after each call. Use it in tests, to find code that is not deterministic: a mismatch
+   * then makes the saga stuck. Default false.
    */
   readonly alwaysReplay?: boolean | undefined
 }

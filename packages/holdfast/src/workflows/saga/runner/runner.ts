@@ -1,5 +1,6 @@
 import { asOwnWork } from '../../../core/diagnostics/channels.ts'
 import { isPermanent } from '../../../core/errors/errors.ts'
+import { orAbort } from '../../../core/time/abort.ts'
 import { Wakeup } from '../../../core/time/wakeup.ts'
 import { decodeResult } from '../../../core/validation/codec.ts'
 import type { HeldLease } from '../../../primitives/lease/held-lease.ts'
@@ -16,13 +17,14 @@ import type { RunEnvironment } from '../execution/run-environment.ts'
 import { SagaRun } from '../execution/saga-run.ts'
 import { AlreadyStarted, Journal, type JournalStats, WriteOutcomeUnknown } from '../journal/journal.ts'
 import type { Guard } from '../journal/journal-statements.ts'
-import { isReady, type NewSaga, type SagaEnd, type SagaRow } from '../journal/rows.ts'
+import { isReady, type NewSaga, type SagaEnd, type SagaRow, TICK_PRIORITY } from '../journal/rows.ts'
 import { addRunner, type LocalRunner, wakeRunners } from '../local-runners.ts'
 import { announceResult } from '../results.ts'
 import type { ClaimedSaga } from './claim.ts'
 import { SagaLoader } from './loader.ts'
 import { Partitions } from './partitions.ts'
-import { startRecurring } from './recurring.ts'
+import { Schedules } from './recurring.ts'
+import { release } from './release.ts'
 import type { ResolvedRunner } from './runner-options.ts'
 import { SagasInMemory } from './sagas-in-memory.ts'
 
@@ -39,6 +41,8 @@ export interface SagaRunnerStats extends JournalStats {
 }
 
 const DRAIN_MS = 5_000
+/** How long a stop tries to release the sagas that it has interrupted. Otherwise the next holder counts a crash. */
+const HAND_BACK_MS = 2_000
 
 /**
  * Runs sagas from `start` until `stop`. Any number of processes can run sagas; they share the partitions.
@@ -57,6 +61,9 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
   readonly #wakeup = new Wakeup()
   /** Undefined until the runner has checked its tables, and after it has stopped. */
   #working: { readonly partitions: Partitions; readonly loader: SagaLoader } | undefined
+  /** A stop keeps its leases until these have ended: the latest poll, and the release of interrupted sagas. */
+  #polled: Promise<unknown> | undefined
+  #handedBack: Promise<void> | undefined
 
   constructor(store: Store, options: ResolvedRunner) {
     const { log } = options
@@ -66,7 +73,7 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
     this.#store = store
     this.#options = options
     this.#known = new Map(options.sagas.map((saga) => [saga.name, saga]))
-    this.#runs = new SagasInMemory(options.concurrency)
+    this.#runs = new SagasInMemory(options.concurrency, [...this.#known.keys()])
     this.#journal = new Journal(store, (guard) => this.#working?.partitions.holds(guard) === true, {
       maxInFlight: store.dialect.singleWriter ? 1 : 2,
       maxBatch: 500,
@@ -97,10 +104,12 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
 
   /** Prepares to hand the partition to another runner: parks each of its sagas before the next step. */
   async #drain(partition: string): Promise<void> {
+    if (this.#isStopping) await this.#polled?.catch(() => {})
     const runs = this.#runs.of(partition)
     for (const run of runs) run.yield()
     await this.#runs.left(runs)
     if (this.#isStopping) await this.#journal.drained()
+    await this.#handedBack
   }
 
   #lost({ name, epoch, signal }: HeldLease): void {
@@ -110,7 +119,7 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
   // --- LocalRunner -----------------------------------------------------------------------------------------
 
   room(name: string): Guard | undefined {
-    return this.#working?.loader.isReady && this.#runs.room > 0 ? this.holds(name) : undefined
+    return this.#working?.loader.isReady && this.#runs.roomFor(name) > 0 ? this.holds(name) : undefined
   }
 
   holds(name: string): Guard | undefined {
@@ -166,7 +175,8 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
 
   offer(saga: NewSaga, guard: Guard | undefined): void {
     const claimed = { row: rowOf(saga), calls: [], signals: [] }
-    if (guard !== undefined && (this.#runs.room === 0 || this.#start(claimed, guard) === undefined))
+    const isFull = this.#runs.roomFor(saga.name) === 0 && saga.priority !== TICK_PRIORITY
+    if (guard !== undefined && (isFull || this.#start(claimed, guard) === undefined))
       this.#working?.loader.sweepSoon()
     this.#wakeup.notify()
   }
@@ -193,6 +203,7 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
       known: this.#known,
       partitions,
       runs: this.#runs,
+      scheduled: new Set(options.recurring.map(({ saga }) => saga.name)),
       start: (claimed, guard) => this.#start(claimed, guard),
     })
     this.#working = { partitions, loader }
@@ -200,32 +211,38 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
     const leave = addRunner(store, this)
     const { stopping, aborting } = life
     stopping.addEventListener('abort', () => this.#leave(leave), { once: true })
-    aborting.addEventListener('abort', () => this.#loseAll(aborting.reason), { once: true })
-    const { recurring } = options
+    const handedBack = new AbortController()
+    const interrupt = (): void => {
+      this.#handedBack = this.#interrupt(life, partitions).finally(() => handedBack.abort(aborting.reason))
+    }
+    aborting.addEventListener('abort', interrupt, { once: true })
+    const schedules = new Schedules(store, options, partitions.owner)
     try {
       await runTogether(
-        life,
+        { ...life, aborting: handedBack.signal },
         (inner) => partitions.run(inner),
-        (inner) => this.#poll(inner, partitions, loader),
-        ...recurring.map((schedule) => (inner: Life) => startRecurring(inner, store, schedule)),
+        (inner) => this.#poll(inner, loader, () => partitions.isReady && schedules.isReady),
+        (inner) => schedules.run(inner),
       )
     } finally {
       leave()
+      aborting.removeEventListener('abort', interrupt)
       this.#loseAll(new Error('the saga runner has ended'))
       this.#working = undefined
       this.#transactions.close()
     }
   }
 
-  async #poll(life: Life, partitions: Partitions, loader: SagaLoader): Promise<void> {
+  async #poll(life: Life, loader: SagaLoader, hasStarted: () => boolean): Promise<void> {
     const { stopping } = life
     const polling = life.activity('poll for sagas', { maxDelayMs: 2_000 })
     while (!stopping.aborted) {
       let waitMs = this.#options.pollIntervalMs
       try {
-        const hasMore = await loader.poll()
+        this.#polled = loader.poll()
+        const hasMore = await this.#polled
         polling.succeeded()
-        if (partitions.isReady) life.started()
+        if (hasStarted()) life.started()
         if (hasMore) continue
       } catch (error) {
         if (stopping.aborted) return
@@ -253,7 +270,7 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
       return undefined
     const run: SagaRun = new SagaRun(
       row,
-      this.#environment(guard, (ended) => this.#over(run, ended)),
+      this.#environment(row.name, guard, (ended) => this.#over(run, ended)),
       claimed,
     )
     this.#runs.add(run)
@@ -276,7 +293,7 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
     run.inContext(execute).catch((error: unknown) => run.stuck(error, undefined))
   }
 
-  #environment(guard: Guard, onOver: RunEnvironment['onOver']): RunEnvironment {
+  #environment(name: string, guard: Guard, onOver: RunEnvironment['onOver']): RunEnvironment {
     const { log, parkDelayMs, abandonTimeoutMs, alwaysReplay } = this.#options
     return {
       store: this.#store,
@@ -294,7 +311,7 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
       onOver,
       onDropped: () => this.#working?.loader.sweepSoon(),
       onIdle: (idle) => {
-        this.#runs.setIdle(idle)
+        this.#runs.setIdle(name, idle)
         if (idle && this.#runs.isBehind) this.#wakeup.notify()
       },
     }
@@ -318,6 +335,22 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
     this.#wakeup.notify()
   }
 
+  /** Aborts the steps that outlast a stop, and releases their sagas while the leases are still held. */
+  async #interrupt({ aborting, log }: Life, partitions: Partitions): Promise<void> {
+    const steps = new Map(
+      this.#runs.all().map(({ id, attempts }) => [id, [...attempts.values()].at(-1)?.call.step ?? null]),
+    )
+    this.#loseAll(aborting.reason)
+    if (steps.size === 0) return
+    const signal = AbortSignal.timeout(HAND_BACK_MS)
+    try {
+      await orAbort(this.#journal.drained(), signal)
+      await release(this.#store, partitions.held(), [...steps.keys()], { steps, signal })
+    } catch (error) {
+      log.warn('could not release interrupted sagas; the next runner will assume a crash', { error })
+    }
+  }
+
   #loseAll(reason: unknown): void {
     for (const run of this.#runs.all()) run.lose(reason)
   }
@@ -327,7 +360,14 @@ function rowOf(saga: NewSaga): SagaRow {
   const startedAtMs = saga.startedAtMs as number
   const { id, incarnation, name, partition, priority, timeoutMs, delayMs, parentId, flowKey, input } = saga
   const deadlineAtMs = timeoutMs === null ? null : startedAtMs + delayMs + timeoutMs
-  const fixed = { state: 'running', hasBegun: false, crashes: 0, continues: null } as const
+  const fixed = {
+    state: 'running',
+    hasBegun: false,
+    crashes: 0,
+    interruptions: 0,
+    mismatchedAtMs: null,
+    continues: null,
+  } as const
   return {
     id,
     incarnation,

@@ -1,18 +1,18 @@
 import type { SagaRun } from '../execution/saga-run.ts'
 import type { SagaEnd } from '../journal/rows.ts'
+import { SlotShares } from './slot-shares.ts'
 
 /** The sagas that one runner has in memory. Only active sagas count towards its concurrency limit. */
 export class SagasInMemory {
   readonly #held = new Map<string, SagaRun>()
-  readonly #concurrency: number
-  #active = 0
+  readonly shares: SlotShares
   #onRemoved: (() => void)[] = []
   /** True if the store may contain due sagas that the runner has not loaded because it had no capacity. */
   isBehind = false
   readonly counts = { completed: 0, failed: 0, cancelled: 0, stuck: 0 }
 
-  constructor(concurrency: number) {
-    this.#concurrency = concurrency
+  constructor(concurrency: number, kinds: readonly string[]) {
+    this.shares = new SlotShares(concurrency, kinds)
   }
 
   get size(): number {
@@ -20,11 +20,11 @@ export class SagasInMemory {
   }
 
   get waiting(): number {
-    return this.#held.size - this.#active
+    return this.#held.size - this.shares.active
   }
 
-  get room(): number {
-    return Math.max(0, this.#concurrency - this.#active)
+  roomFor(name: string): number {
+    return this.shares.roomFor(name)
   }
 
   has(id: string): boolean {
@@ -45,11 +45,11 @@ export class SagasInMemory {
 
   add(run: SagaRun): void {
     this.#held.set(run.id, run)
-    this.#active += 1
+    this.shares.change(run.row.name, 1)
   }
 
-  setIdle(idle: boolean): void {
-    this.#active += idle ? -1 : 1
+  setIdle(name: string, idle: boolean): void {
+    this.shares.change(name, idle ? -1 : 1)
   }
 
   /**
@@ -59,7 +59,7 @@ export class SagasInMemory {
   remove(run: SagaRun, ended: SagaEnd | undefined): boolean {
     if (this.#held.get(run.id) !== run) return false
     this.#held.delete(run.id)
-    if (!run.idle) this.#active -= 1
+    if (!run.idle) this.shares.change(run.row.name, -1)
     if (ended !== undefined && isFinalState(ended.state)) this.counts[ended.state] += 1
     for (const resolve of this.#onRemoved.splice(0)) resolve()
     return true

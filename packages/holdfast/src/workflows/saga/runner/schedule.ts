@@ -3,8 +3,13 @@
  *
  * A saga occupies a slot of its concurrency limits only while a runner has it in memory. It counts towards a
  * rate only when it begins. Cancelled sagas bypass all limits, so that they can end without delay.
+ *
+ * Within one priority, the kinds of sagas take turns (slot-shares.ts). The run of a schedule comes first, and
+ * needs no free slot of the runner.
  */
 import type { ResolvedSagaOptions } from '../definition.ts'
+import { TICK_PRIORITY } from '../journal/rows.ts'
+import type { SlotShares } from './slot-shares.ts'
 
 export interface Candidate {
   readonly id: string
@@ -26,8 +31,7 @@ export interface Usage extends Pick<ResolvedSagaOptions, 'concurrency' | 'concur
 }
 
 export interface Capacity {
-  /** The number of sagas that this runner can load. */
-  readonly room: number
+  readonly shares: SlotShares
   readonly partitions: ReadonlySet<string>
   /** The crash counts of the active sagas that are suspected of causing crashes. */
   readonly suspects: readonly number[]
@@ -71,16 +75,37 @@ export function schedule(
   const slots = new Map([...usages].map(([name, usage]) => [name, new Slots(usage)]))
   const suspects = [...capacity.suspects]
   const picked: Candidate[] = []
-  for (const saga of candidates.toSorted((a, b) => b.urgency - a.urgency || dueAtMs(a) - dueAtMs(b))) {
-    if (picked.length >= capacity.room) break
+  const shares = capacity.shares.copy()
+  const sorted = candidates.toSorted((a, b) => b.urgency - a.urgency || dueAtMs(a) - dueAtMs(b))
+  for (const saga of inTurns(sorted, shares)) {
+    if (shares.roomFor(saga.name) === 0 && rankOf(saga) !== TICK_PRIORITY) continue
     if (capacity.isLeaving(saga.id) || saga.crashes >= crashesRefused(suspects)) continue
     if (!saga.isCancelled && slots.get(saga.name)?.take(saga) === false) continue
     if (!isOwn(saga)) continue // its slot stays free for its runner
     picked.push(saga)
+    shares.change(saga.name, 1)
     if (saga.crashes >= SUSPECT_CRASHES) suspects.push(saga.crashes)
   }
   const blocked = [...slots].filter(([, { isBlockedByKey }]) => isBlockedByKey)
   return { picked, blockedByKey: new Set(blocked.map(([name]) => name)) }
+}
+
+/** Returns the saga's priority, or a higher number if it is cancelled. See the column `urgency`. */
+function rankOf({ urgency }: Candidate): number {
+  return Math.floor(urgency / 2)
+}
+
+/** Interleaves the kinds, and keeps the order within each kind. The caller changes `shares` as it picks. */
+function* inTurns(sorted: readonly Candidate[], shares: SlotShares): Generator<Candidate> {
+  const names = [...new Set(sorted.map(({ name }) => name))]
+  const stacks = new Map(names.map((name) => [name, sorted.filter((saga) => saga.name === name).reverse()]))
+  for (;;) {
+    const heads = [...stacks.values()].flatMap((stack) => stack.at(-1) ?? [])
+    const [next] = heads.sort((a, b) => rankOf(b) - rankOf(a) || shares.compare(a.name, b.name))
+    if (next === undefined) return
+    stacks.get(next.name)?.pop()
+    yield next
+  }
 }
 
 class Slots {

@@ -100,6 +100,7 @@ create index "holdfast_inbox_parked_request" on "holdfast_inbox_parked" (scope) 
 create table "holdfast_queue_head" (id integer primary key, next_offset bigint not null default 0, broker text) with (fillfactor = 50);
 create table "holdfast_queue_topic" (topic text primary key, removed bigint not null);
 create table "holdfast_queue_group" (id bigint primary key, topic text not null, group_name text not null, partitions integer not null, unique (topic, group_name));
+create table "holdfast_consumer" (topic text not null, name text not null, group_name text not null, renames integer not null default 0, removed_at_offset bigint, primary key (topic, name));
 create table "holdfast_queue_message" (log_offset bigint not null, published_at_ms bigint not null, appended_at_ms bigint not null, partition_no smallint not null, has_random_id smallint not null default 0, topic text not null, message_id text not null, message_key text, payload text not null, headers text, primary key (topic, log_offset));
 create table "holdfast_queue_pending" (group_id bigint not null, log_offset bigint not null, appended_at_ms bigint not null, partition_no integer not null, primary key (group_id, partition_no, log_offset)) with (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 2000, autovacuum_vacuum_cost_delay = 0, autovacuum_analyze_scale_factor = 0, autovacuum_analyze_threshold = 20000);
 create function "holdfast_queue_step" (outbox_name text, channel text, sender text, now_ms bigint, is_check boolean, tail_topic text, tail_offset bigint, tail_at_ms bigint, groups bigint[], parts integer[], topics text[], afters bigint[], limits integer[], helds integer[])
@@ -215,6 +216,9 @@ create table "holdfast_saga" (
   begun smallint not null default 0,
   crashes integer not null default 0,
   cancel smallint not null default 0,
+  interruptions integer not null default 0,
+  interrupted_step text,
+  mismatched_at_ms bigint,
   due_at_ms bigint,
   held_epoch bigint,
   ended_at_ms bigint,
@@ -233,6 +237,7 @@ create table "holdfast_saga" (
     when ended_at_ms is not null then ''
     when state = 'stuck' then '/operator'
     when held_epoch is not null then '/step'
+    when mismatched_at_ms is not null then '/code'
     when reason like '%retry of %' then '/retry'
     when reason like '%the reply to "%' then '/reply'
     when reason like '%signal "%' then '/signal'
@@ -247,6 +252,7 @@ create index "holdfast_saga_urgency" on "holdfast_saga" (partition_name, urgency
 create index "holdfast_saga_limited" on "holdfast_saga" (name, urgency, flow_key, poll_at_ms) where poll_at_ms is not null and flow_key is not null;
 create unique index "holdfast_saga_debounce" on "holdfast_saga" (name, debounce_key, nullif(begun, 1)) where debounce_key is not null and ended_at_ms is null;
 create index "holdfast_saga_deadline" on "holdfast_saga" (name, deadline_at_ms) where deadline_at_ms is not null and poll_at_ms is not null and cancel = 0;
+create index "holdfast_saga_interrupted" on "holdfast_saga" (name) where interruptions >= 3;
 create index "holdfast_saga_cause" on "holdfast_saga" (name, cause, started_at_ms, id) where cause is not null;
 create index "holdfast_saga_status" on "holdfast_saga" (status, name, started_at_ms, id) where status is not null;
 create index "holdfast_saga_ended" on "holdfast_saga" (ended_at_ms) where ended_at_ms is not null;
@@ -287,7 +293,7 @@ create table "holdfast_saga_signal" (
   unique (incarnation, name, id)
 );
 create index "holdfast_saga_signal_unread" on "holdfast_saga_signal" (unread_in, number) where unread_in is not null;
-create table "holdfast_saga_schedule" (name text primary key, last_tick_ms bigint not null, cron text not null, timezone text not null);
+create table "holdfast_saga_schedule" (name text primary key, last_tick_ms bigint not null, cron text not null, timezone text not null, saga_name text not null default '', runners text not null default '[]', run_id text, requested_at_ms bigint);
 create table "holdfast_saga_flow" (flow_key text primary key, window_at_ms bigint not null, window_ms bigint not null, used integer not null);
 create index "holdfast_saga_flow_expiry" on "holdfast_saga_flow" ((window_at_ms + window_ms));
 create table "holdfast_replica_record" (

@@ -117,6 +117,8 @@ create table if not exists "holdfast_queue_topic" (topic text primary key, remov
 --> statement-breakpoint
 create table if not exists "holdfast_queue_group" (id integer primary key, topic text not null, group_name text not null, partitions integer not null, unique (topic, group_name));
 --> statement-breakpoint
+create table if not exists "holdfast_consumer" (topic text not null, name text not null, group_name text not null, renames integer not null default 0, removed_at_offset integer, primary key (topic, name));
+--> statement-breakpoint
 create table if not exists "holdfast_queue_message" (log_offset integer not null, published_at_ms integer not null, appended_at_ms integer not null, partition_no smallint not null, has_random_id smallint not null default 0, topic text not null, message_id text not null, message_key text, payload text not null, headers text, primary key (topic, log_offset)) without rowid;
 --> statement-breakpoint
 create table if not exists "holdfast_queue_pending" (group_id integer not null, log_offset integer not null, appended_at_ms integer not null, partition_no integer not null, primary key (group_id, partition_no, log_offset)) without rowid;
@@ -162,6 +164,9 @@ create table if not exists "holdfast_saga" (
   begun smallint not null default 0,
   crashes integer not null default 0,
   cancel smallint not null default 0,
+  interruptions integer not null default 0,
+  interrupted_step text,
+  mismatched_at_ms integer,
   due_at_ms integer,
   held_epoch integer,
   ended_at_ms integer,
@@ -180,6 +185,7 @@ create table if not exists "holdfast_saga" (
     when ended_at_ms is not null then ''
     when state = 'stuck' then '/operator'
     when held_epoch is not null then '/step'
+    when mismatched_at_ms is not null then '/code'
     when reason like '%retry of %' then '/retry'
     when reason like '%the reply to "%' then '/reply'
     when reason like '%signal "%' then '/signal'
@@ -200,6 +206,8 @@ create index if not exists "holdfast_saga_limited" on "holdfast_saga" (name, urg
 create unique index if not exists "holdfast_saga_debounce" on "holdfast_saga" (name, debounce_key, nullif(begun, 1)) where debounce_key is not null and ended_at_ms is null;
 --> statement-breakpoint
 create index if not exists "holdfast_saga_deadline" on "holdfast_saga" (name, deadline_at_ms) where deadline_at_ms is not null and poll_at_ms is not null and cancel = 0;
+--> statement-breakpoint
+create index if not exists "holdfast_saga_interrupted" on "holdfast_saga" (name) where interruptions >= 3;
 --> statement-breakpoint
 create index if not exists "holdfast_saga_cause" on "holdfast_saga" (name, cause, started_at_ms, id) where cause is not null;
 --> statement-breakpoint
@@ -248,7 +256,7 @@ create table if not exists "holdfast_saga_signal" (
 --> statement-breakpoint
 create index if not exists "holdfast_saga_signal_unread" on "holdfast_saga_signal" (unread_in, number) where unread_in is not null;
 --> statement-breakpoint
-create table if not exists "holdfast_saga_schedule" (name text primary key, last_tick_ms integer not null, cron text not null, timezone text not null) without rowid;
+create table if not exists "holdfast_saga_schedule" (name text primary key, last_tick_ms integer not null, cron text not null, timezone text not null, saga_name text not null default '', runners text not null default '[]', run_id text, requested_at_ms integer) without rowid;
 --> statement-breakpoint
 create table if not exists "holdfast_saga_flow" (flow_key text primary key, window_at_ms integer not null, window_ms integer not null, used integer not null) without rowid;
 --> statement-breakpoint

@@ -5,12 +5,11 @@ import { until } from '../../../../../../test/support/wait.ts'
 import { deferred } from '../../../../src/core/time/deferred.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import { checkUpgrade } from '../../../../src/workflows/saga/admin/check-upgrade.ts'
-import { latestTick, nextTick } from '../../../../src/workflows/saga/runner/recurring.ts'
+import { latestTick, nextTick } from '../../../../src/workflows/saga/runner/ticks.ts'
 import { holdfast } from '../../../cli/run.ts'
 import { saga } from '../engine.ts'
 import { reusedStores as stores } from '../reused.ts'
 import { quick, startRunner } from '../stores.ts'
-import { sagaOperations } from './operations.ts'
 
 describe.each(stores)('operating sagas on $name', ({ name, open }) => {
   const address = (at: string) => (name === 'sqlite' ? `sqlite:${at}` : at)
@@ -144,17 +143,20 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
       [shorter, '- journal: step "one"\n+ code:    no such call'],
     ] as const) {
       expect((await checkUpgrade(store, [code])).problems).toEqual([
-        { id: 'g', name: 'grow', problem: expect.stringContaining(text) },
+        { id: 'g', name: 'grow', state: 'running', problem: expect.stringContaining(text) },
       ])
     }
     expect(await checkUpgrade(store, [patched])).toEqual({ checked: 1, problems: [] })
     {
       await using _runner = await startRunner(store, [renamed])
       await renamed.get(store, 'g').signal('go')
-      await expect(renamed.get(store, 'g').result()).rejects.toThrow('+ code:    step "uno"')
+      await until(async () =>
+        (
+          await store.read<{ reason: string }>(sql`select reason from ${store.table('saga')}`)
+        )[0]?.reason.includes('code: step "uno"'),
+      )
     }
     await using _runner = await startRunner(store, [patched])
-    await sagaOperations(store).retry('g')
     expect(await patched.get(store, 'g').result()).toBe('new')
   })
 
@@ -246,7 +248,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     const recurring = [{ name: 'yearly', cron: '0 0 1 1 *', saga: tick }]
     const missedSince = Date.UTC(2000, 5, 1)
     await store.execute(
-      sql`insert into ${store.table('saga_schedule')} (name, last_tick_ms, cron, timezone) values ('yearly', ${missedSince}, '', '')`,
+      sql`insert into ${store.table('saga_schedule')} (name, last_tick_ms, cron, timezone) values ('yearly', ${missedSince}, '0 0 1 1 *', 'UTC')`,
     )
     await using _a = await startRunner(store, [tick], { recurring })
     await using _b = await startRunner(store, [tick], { recurring })
@@ -288,7 +290,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     ])
     expect(code).toBe(1)
     expect(out).toContain('+ code:    step "b"')
-    expect(out).toContain('1 unfinished saga, 1 would break')
+    expect(out).toContain('1 saga replayed, 1 would break')
   })
 })
 

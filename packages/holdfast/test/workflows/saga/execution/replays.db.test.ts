@@ -79,7 +79,7 @@ describe.each(stores)('replays on $name', ({ open }) => {
       expect((await checkUpgrade(store, [after])).problems).toHaveLength(1)
       await handle.signal('go')
       await using _runner = await startRunner(store, [after])
-      await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_STUCK' })
+      await until(async () => (await sagaOperations(store).count({ waitsFor: 'code' })) === 1)
       expect(charges).toBe(1)
     },
   )

@@ -45,7 +45,7 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
     expect(undone).toEqual(['unknown'])
   })
 
-  it('a step in flight during a crash is compensated, even if changed code made the saga stuck in between', async () => {
+  it('a step in flight during a crash is compensated, even if changed code made the saga wait in between', async () => {
     await using opened = await open()
     const { store } = opened
     const undone: string[] = []
@@ -62,9 +62,11 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
     await begun.promise
     await first.stop({ drainTimeoutMs: 0 })
     const second = await startRunner(store, [code('renamed')])
-    await expect(code('renamed').get(store, 'p').result()).rejects.toMatchObject({ code: 'SAGA_STUCK' })
+    await until(
+      async () => (await store.read("select 1 from holdfast_saga where status = 'running/code'")).length,
+    )
     await second.stop()
-    await sagaOperations(store).forceCompensate('p')
+    await code('reserve').get(store, 'p').cancel()
     await using _third = await startRunner(store, [code('reserve')])
     await expect(code('reserve').get(store, 'p').result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
     expect(undone).toEqual(['charge', 'first'])

@@ -11,6 +11,7 @@ import type { Store } from '../../../../src/store/store.ts'
 import { claim } from '../../../../src/workflows/saga/runner/claim.ts'
 import { markRead, readEvents } from '../../../../src/workflows/saga/runner/events.ts'
 import { release } from '../../../../src/workflows/saga/runner/release.ts'
+import { SlotShares } from '../../../../src/workflows/saga/runner/slot-shares.ts'
 import { saga } from '../engine.ts'
 import { note } from '../program.ts'
 import { effectsOf, gate, journalOf, keepStateAt, startRunner, stores } from '../stores.ts'
@@ -67,7 +68,12 @@ describe.each(stores)('an epoch that is reused by another runner, on $name', ({ 
     const handle = await order.start(store, undefined, { id: 'a' })
     const lease = await leaseOf(store, 'a')
     const former = { ...lease, owner: 'former' }
-    const options = { known: new Map([['order', order]]), room: 1, suspects: [], isLeaving: () => false }
+    const options = {
+      known: new Map([['order', order]]),
+      shares: new SlotShares(1, []),
+      suspects: [],
+      isLeaving: () => false,
+    }
     expect(await claim(store, { ...options, held: [former] })).toHaveLength(0)
     expect(await claim(store, { ...options, held: [lease] })).toHaveLength(1)
 

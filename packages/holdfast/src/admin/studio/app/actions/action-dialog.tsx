@@ -26,9 +26,21 @@ export interface Intent {
   readonly onStart?: () => void
 }
 
+/** The fields of the request that the operator enters, each with its label. */
+const FIELDS: Partial<Record<ActionName, Partial<Record<'text' | 'json', { name: string; label: string }>>>> =
+  {
+    'sagas.signal': {
+      text: { name: 'name', label: 'Name of the signal' },
+      json: { name: 'payload', label: 'Payload' },
+    },
+    'sagas.skip': { json: { name: 'result', label: 'Result of the step' } },
+    'sagas.fork': { text: { name: 'from', label: 'First step to run again (optional)' } },
+    'consumers.rename': { text: { name: 'to', label: 'New name' } },
+  }
+
 export function ActionDialog(props: Props) {
   const { action } = props.intent
-  const needsValues = ['sagas.signal', 'sagas.skip', 'sagas.fork'].includes(action)
+  const needsValues = action in FIELDS
   const [values, setValues] = useState<object | undefined>(needsValues ? undefined : {})
   const [plan, setPlan] = useState<ActionPlan | undefined>(undefined)
   function start(confirmed: ActionPlan): void {
@@ -47,10 +59,9 @@ export function ActionDialog(props: Props) {
 }
 
 function ValuesForm({ intent, onClose, onValues }: Props & { onValues: (values: object) => void }) {
-  const isSignal = intent.action === 'sagas.signal'
+  const fields = FIELDS[intent.action] ?? {}
   const [name, setName] = useState(intent.signalName ?? '')
   const [json, setJson] = useState('')
-  const isFork = intent.action === 'sagas.fork'
   const [problem, setProblem] = useState('')
   function submit(event: Event): void {
     event.preventDefault()
@@ -60,22 +71,29 @@ function ValuesForm({ intent, onClose, onValues }: Props & { onValues: (values: 
     }
     try {
       const value = json.trim() === '' ? undefined : JSON.parse(json)
-      onValues(isFork ? { from: name || undefined } : isSignal ? { name, payload: value } : { result: value })
+      onValues({
+        ...(fields.text && { [fields.text.name]: name || undefined }),
+        ...(fields.json && { [fields.json.name]: value }),
+      })
     } catch {
       setProblem('This is not valid JSON. Put text in double quotes.')
     }
   }
   return (
     <form onSubmit={submit}>
-      {(isSignal || isFork) && (
+      {fields.text && (
         <label>
-          {isFork ? 'First step to run again (optional)' : 'Name of the signal'}{' '}
-          <input required={isSignal} value={name} onInput={(event) => setName(event.currentTarget.value)} />
+          {fields.text.label}{' '}
+          <input
+            required={intent.action !== 'sagas.fork'}
+            value={name}
+            onInput={(event) => setName(event.currentTarget.value)}
+          />
         </label>
       )}
-      {!isFork && (
+      {fields.json && (
         <label>
-          {isSignal ? 'Payload' : 'Result of the step'} (JSON, optional){' '}
+          {fields.json.label} (JSON, optional){' '}
           <textarea rows={4} value={json} onInput={(event) => setJson(event.currentTarget.value)} />
         </label>
       )}

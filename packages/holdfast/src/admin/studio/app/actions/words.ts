@@ -32,6 +32,31 @@ export const ACTION_WORDS: Record<ActionName, Words> = {
     effect: 'Finishes the work in flight, and starts no more in any process. New work waits.',
   },
   'workers.resume': { verb: 'Resume', noun: 'worker', effect: 'Continues with the work that has waited.' },
+  'consumers.rename': {
+    verb: 'Rename',
+    noun: 'consumer',
+    effect: 'Makes both names one consumer. Do this before you deploy the new name.',
+  },
+  'consumers.remove': {
+    verb: 'Remove',
+    noun: 'consumer',
+    effect:
+      'Deletes its waiting events and dead letters permanently. If the consumer returns, it repeats nothing.',
+    isRisky: true,
+  },
+  'schedules.run': {
+    verb: 'Run now',
+    confirmVerb: 'Run',
+    noun: 'schedule',
+    effect: 'Starts one extra run, as soon as no other run is unfinished.',
+    isRequest: true,
+  },
+  'schedules.retire': {
+    verb: 'Retire',
+    noun: 'schedule',
+    effect: 'Forgets a schedule that you have deleted from the code. Its missed tick never runs.',
+    isRisky: true,
+  },
   'sessions.end': {
     verb: 'End',
     noun: 'session',

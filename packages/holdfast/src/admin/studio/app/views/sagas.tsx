@@ -31,6 +31,7 @@ export const WAITS: Record<SagaWait, string> = {
   operator: 'an operator',
   retry: 'a retry',
   runner: 'a runner',
+  code: 'matching code',
   reply: 'a reply',
   signal: 'a signal',
   child: 'a child saga',

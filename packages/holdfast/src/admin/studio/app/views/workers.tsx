@@ -1,5 +1,5 @@
 import { ActionButton } from '../actions/actions.tsx'
-import { ageOf } from '../format.ts'
+import { duration } from '../format.ts'
 import { Badge, Heading, Panel, Time } from '../parts/basics.tsx'
 import { Loaded } from '../parts/states.tsx'
 import { Table } from '../parts/table.tsx'
@@ -23,7 +23,12 @@ export function WorkersScreen() {
               idOf={({ id }) => id}
               empty="No worker has run yet"
               columns={[
-                { title: 'Name', kind: 'id', cell: ({ name }) => name },
+                {
+                  title: 'Name',
+                  kind: 'id',
+                  cell: ({ name, formerNames }) =>
+                    formerNames.length === 0 ? name : `${name} (was ${formerNames.join(', ')})`,
+                },
                 {
                   title: 'Kind',
                   kind: 'text',
@@ -44,11 +49,17 @@ export function WorkersScreen() {
                 {
                   title: 'Action',
                   kind: 'action',
-                  cell: ({ id, pausedBy }) => (
-                    <ActionButton
-                      action={pausedBy === null ? 'workers.pause' : 'workers.resume'}
-                      filter={{ ids: [id] }}
-                    />
+                  cell: ({ id, name, topic, processes, pausedBy }) => (
+                    <>
+                      {topic !== null && processes === 0 && (
+                        <ActionButton action="consumers.remove" filter={{ name, topic }} />
+                      )}{' '}
+                      {topic !== null && <ActionButton action="consumers.rename" filter={{ name, topic }} />}{' '}
+                      <ActionButton
+                        action={pausedBy === null ? 'workers.pause' : 'workers.resume'}
+                        filter={{ ids: [id] }}
+                      />
+                    </>
                   ),
                 },
               ]}
@@ -80,13 +91,23 @@ export function WorkersScreen() {
                 {
                   title: 'Next run',
                   kind: 'number',
-                  cell: ({ nextAtMs }) =>
+                  cell: ({ nextAtMs, lagMs }) =>
                     nextAtMs !== null &&
-                    (ageOf(nextAtMs) > OVERDUE_MS ? (
-                      <Badge tone="warn">Overdue: no worker runs it</Badge>
+                    (lagMs > OVERDUE_MS ? (
+                      <Badge tone="warn">Overdue by {duration(lagMs)}</Badge>
                     ) : (
                       <Time atMs={nextAtMs} />
                     )),
+                },
+                {
+                  title: 'Action',
+                  kind: 'action',
+                  cell: ({ name }) => (
+                    <>
+                      <ActionButton action="schedules.retire" filter={{ name }} />{' '}
+                      <ActionButton action="schedules.run" filter={{ name }} />
+                    </>
+                  ),
                 },
               ]}
             />

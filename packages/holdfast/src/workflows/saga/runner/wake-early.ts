@@ -5,22 +5,24 @@ import type { Store } from '../../../store/store.ts'
 const BATCH = 1_000
 
 /**
- * Wakes sagas whose due time might have been set while the clock was ahead. A saga is woken if it is due in
- * the future and one of these conditions is true:
+ * Wakes the sagas that wait for matching code, which a partition's new holder may have.
+ *
+ * Also wakes sagas whose due time might have been set while the clock was ahead. Such a saga is due in the
+ * future, and one of these conditions is true:
  * - It was started without a delay.
  * - It waits for a retry.
  * - One of its calls has a start time in the future.
  *
  * If the due time was correct, the replay parks the saga again.
  */
-export async function wakeMisdated(store: Store, partition: string): Promise<void> {
+export async function wakeEarly(store: Store, partition: string): Promise<void> {
   const { dialect, table } = store
   const future = sql`(select ${dialect.nowMs} + ${CLOCK_TOLERANCE_MS})`
-  const isWaiting = sql`partition_name = ${partition} and poll_at_ms is not null and due_at_ms > ${future}`
+  const isWaiting = sql`partition_name = ${partition} and poll_at_ms is not null and (mismatched_at_ms is not null or due_at_ms > ${future})`
   for (let after = ''; ; ) {
     const rows = await store.read<{ id: string }>(
       sql`select id from ${table('saga')} as s where ${isWaiting} and id > ${after}
-        and (due_at_ms <= started_at_ms or exists (select 1 from ${table('saga_call')} as c where c.incarnation = s.incarnation
+        and (mismatched_at_ms is not null or due_at_ms <= started_at_ms or exists (select 1 from ${table('saga_call')} as c where c.incarnation = s.incarnation
           and (c.began_at_ms > ${future} or (c.attempts > 0 and c.due_at_ms > ${future}))))
         order by id limit ${BATCH}`,
     )

@@ -1,0 +1,129 @@
+/** The actions that rename and remove consumers, and that run and retire schedules. */
+import { plural } from '../../../core/text/plural.ts'
+import { checkArguments } from '../../../core/validation/arguments.ts'
+import {
+  readConsumerNames,
+  removeConsumer,
+  renameConsumer,
+  rowsOfConsumer,
+} from '../../../messaging/inbox/consumer-life-cycle.ts'
+import { fitsWithTopic } from '../../../messaging/inbox/consumer-options.ts'
+import type { GroupName } from '../../../messaging/queue/log.ts'
+import { type Sql, sql } from '../../../store/sql/sql.ts'
+import type { Store } from '../../../store/store.ts'
+import { liveRunners, readScheduleRows } from '../../../workflows/saga/journal/schedule-rows.ts'
+import type { ConsumerFilter } from '../model.ts'
+import { COUNT_MAX, type Context, exactReader } from '../paging/reader.ts'
+import { readWorkers } from '../queries/workers.ts'
+import type { Item, Targets } from './items.ts'
+import { oneByOne } from './waits.ts'
+
+interface Preview {
+  readonly item: Item
+  /** Why the action cannot be applied, or false. */
+  readonly refusal: string | false
+  readonly warnings: readonly string[]
+}
+
+const STILL_RUNS = 'a process still runs it; deploy code without it first, or see "holdfast workers pause"'
+
+export function consumersToRemove({ store }: Context, { name, topic }: ConsumerFilter): Targets {
+  async function select(): Promise<Preview[]> {
+    const workers = (await readWorkers(await exactReader(store))).flatMap(({ id, topic, ...worker }) =>
+      topic !== null && [worker.name, ...worker.formerNames].includes(name)
+        ? [{ topic, group: id.slice('inbox/'.length, -topic.length - 1) }]
+        : [],
+    )
+    // The consumers of a shared queue have their leases in other databases.
+    const shared = await store.read<GroupName>(
+      sql`select topic, group_name as "group" from ${store.table('queue_group')} where group_name = ${name}`,
+    )
+    const previews: Preview[] = []
+    for (const consumer of new Map([...shared, ...workers].map((one) => [one.topic, one])).values())
+      if (consumer.topic === (topic ?? consumer.topic)) previews.push(await previewRemoval(store, consumer))
+    return previews
+  }
+  return previewed(select, (_, consumer) => removeConsumer(store, JSON.parse(consumer)))
+}
+
+async function previewRemoval(store: Store, consumer: GroupName): Promise<Preview> {
+  const { held, queued, parked, dead } = rowsOfConsumer(store, consumer)
+  const count = (rows: Sql) =>
+    sql`(select count(*) from (select 1 from ${rows} limit ${COUNT_MAX + 1}) as counted)`
+  const [row] = await store.read<Record<'held' | 'waiting' | 'dead', unknown>>(
+    sql`select ${count(held)} as held, ${count(queued)} + ${count(parked)} as waiting, ${count(dead)} as dead`,
+  )
+  const counted = (n: unknown, noun: string) =>
+    plural(Number(n) > COUNT_MAX ? `${COUNT_MAX}+` : Number(n), noun)
+  return {
+    item: itemOf(consumer),
+    refusal: Number(row?.held) > 0 && STILL_RUNS,
+    warnings: [
+      `deletes ${counted(row?.waiting, 'waiting event')} and ${counted(row?.dead, 'dead letter')} of "${consumer.topic}"`,
+      `if a broker holds the group "${consumer.group}", delete the group there too`,
+    ],
+  }
+}
+
+export function consumersToRename({ store }: Context, { name, topic }: ConsumerFilter, to: string): Targets {
+  async function select(): Promise<Preview[]> {
+    const all = await readConsumerNames(store, topic === undefined ? undefined : [topic])
+    const named = all.filter((row) => row.name === name)
+    checkArguments('consumers.rename', ...named.map((row) => fitsWithTopic(to, row.topic)))
+    return named.map((consumer) => ({
+      item: itemOf(consumer),
+      refusal:
+        all.some((row) => row.topic === consumer.topic && row.name === to && row.group !== consumer.group) &&
+        `"${to}" has already run as a separate consumer, so events would be repeated; choose another name`,
+      warnings: [`brokers, metrics and dead letters keep the first name, "${consumer.group}"`],
+    }))
+  }
+  return previewed(select, (_, consumer) => renameConsumer(store, JSON.parse(consumer), to))
+}
+
+export function schedulesToRun({ store }: Context, name: string): Targets {
+  const request = sql`update ${store.table('saga_schedule')} set requested_at_ms = coalesce(requested_at_ms, ${store.dialect.nowMs}) where name = ${name}`
+  return oneByOne(
+    async () => (await readScheduleRows(store, [name])).map(() => [name, '']),
+    async () => (await store.execute(request)) === 1,
+  )
+}
+
+/** A runner that starts after the preview changes the column `runners`, and so keeps the schedule. */
+export function schedulesToRetire({ store }: Context, name: string): Targets {
+  async function select(): Promise<Preview[]> {
+    const [row] = await readScheduleRows(store, [name])
+    if (row === undefined) return []
+    const refusal = (await liveRunners(store, row.runners)).length > 0 && STILL_RUNS
+    return [{ item: [name, JSON.stringify(row.runners)], refusal, warnings: [] }]
+  }
+  return previewed(
+    select,
+    async (_, runners) =>
+      (await store.execute(
+        sql`delete from ${store.table('saga_schedule')} where name = ${name} and runners = ${runners}`,
+      )) === 1,
+  )
+}
+
+function itemOf({ topic, group }: GroupName): Item {
+  return [`inbox/${group}/${topic}`, JSON.stringify({ topic, group })]
+}
+
+function previewed(select: () => Promise<Preview[]>, change: (...item: Item) => Promise<boolean>): Targets {
+  return {
+    ...oneByOne(async () => [], change),
+    async select() {
+      const all = await select()
+      const allowed = all.filter(({ refusal }) => refusal === false)
+      return {
+        items: allowed.map(({ item }) => item),
+        note: null,
+        refused: all.flatMap(({ item: [id], refusal }) =>
+          refusal ? [{ id, outcome: 'skipped' as const, reason: refusal }] : [],
+        ),
+        warnings: [...new Set(allowed.flatMap(({ warnings }) => warnings))],
+      }
+    },
+  }
+}

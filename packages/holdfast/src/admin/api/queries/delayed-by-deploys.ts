@@ -1,0 +1,74 @@
+/** Finds sagas and schedules that a deploy keeps waiting. None of them has given up. */
+import { plural } from '../../../core/text/plural.ts'
+import { printAge } from '../../../core/text/print-age.ts'
+import { sql } from '../../../store/sql/sql.ts'
+import { IS_INTERRUPTED_OFTEN, IS_MISMATCHED } from '../../../workflows/saga/journal/tables.ts'
+import type { ScheduleView, Warning } from '../model.ts'
+import { type BoundedReader, COUNT_MAX } from '../paging/reader.ts'
+import { readSchedules } from './workers.ts'
+
+interface Delay extends Warning {
+  readonly kind: 'mismatch' | 'interrupted' | 'schedule'
+  readonly oldestAgeMs: number | undefined
+}
+
+/** A tick may be this late in normal operation. */
+const OVERDUE_MS = 2_000
+
+export async function findDelayedByDeploys(reader: BoundedReader): Promise<Delay[]> {
+  return [
+    ...(await findMismatched(reader)),
+    ...(await findInterrupted(reader)),
+    ...(await readSchedules(reader)).filter(({ lagMs }) => lagMs > OVERDUE_MS).map(describeOverdue),
+  ]
+}
+
+async function findMismatched({ store, nowMs }: BoundedReader): Promise<Delay[]> {
+  const rows = await store.read<Record<'name' | 'reason' | 'n' | 'since_ms', string>>(
+    sql`select name, min(reason) as reason, count(*) as n, min(mismatched_at_ms) as since_ms
+      from (select name, reason, mismatched_at_ms from ${store.table('saga')} where ${IS_MISMATCHED} limit ${COUNT_MAX}) as s
+      group by name order by name`,
+  )
+  return rows.map(({ name, reason, n, since_ms }) => ({
+    kind: 'mismatch',
+    level: 'warning',
+    subject: `saga "${name}"`,
+    found: `${plural(Number(n), 'saga')} of "${name}" ${Number(n) === 1 ? 'waits' : 'wait'} for ${reason}`,
+    advice: 'finish the deploy or roll it back, and the work continues by itself',
+    oldestAgeMs: Math.max(0, nowMs - Number(since_ms)),
+  }))
+}
+
+async function findInterrupted({ store }: BoundedReader): Promise<Delay[]> {
+  const rows = await store.read<Record<'name' | 'id' | 'times', string> & { step: string | null }>(
+    sql`select name, step, min(id) as id, max(interruptions) as times
+      from (select id, name, interrupted_step as step, interruptions from ${store.table('saga')} where ${IS_INTERRUPTED_OFTEN} limit ${COUNT_MAX}) as s
+      group by name, step order by times desc, name limit 10`,
+  )
+  return rows.map(({ name, step, id, times }) => {
+    const subject = `${step === null ? 'a call' : `step "${step}"`} of saga "${name}"`
+    return {
+      kind: 'interrupted',
+      level: 'warning',
+      subject,
+      found: `stopping workers have interrupted ${subject} up to ${times} times in a row, for example in "${id}"`,
+      advice: 'raise drainTimeoutMs, or divide the work into shorter steps',
+      oldestAgeMs: undefined,
+    }
+  })
+}
+
+function describeOverdue({ name, lagMs, isPaused, last }: ScheduleView): Delay {
+  const isOpen = last?.state === 'running' || last?.state === 'compensating'
+  const unpaused = isOpen
+    ? `it waits for the end of its run "${last.sagaId}"`
+    : 'start a worker that has it in its list, or run "holdfast schedules retire"'
+  return {
+    kind: 'schedule',
+    level: 'warning',
+    subject: `schedule "${name}"`,
+    found: `the schedule "${name}" is overdue by ${printAge(lagMs)}`,
+    advice: isPaused ? 'it is paused; see "holdfast workers resume"' : unpaused,
+    oldestAgeMs: lagMs,
+  }
+}

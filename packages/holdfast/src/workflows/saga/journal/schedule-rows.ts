@@ -1,0 +1,137 @@
+/** The statements on `saga_schedule`. runner/recurring.ts explains the rules. */
+import { HoldfastError } from '../../../core/errors/errors.ts'
+import { isPaused } from '../../../primitives/lease/pause.ts'
+import { sql } from '../../../store/sql/sql.ts'
+import type { Store, Transaction } from '../../../store/store.ts'
+import { type SagaState, scopeOf } from './rows.ts'
+
+/** A schedule as one version of the application defines it. */
+export interface ScheduleVersion {
+  readonly cron: string
+  readonly timezone: string
+  readonly saga: string
+}
+
+export interface ScheduleRunner extends ScheduleVersion {
+  /** The runner's name among the members of the saga's lease scope. */
+  readonly owner: string
+}
+
+export interface ScheduleRow extends ScheduleVersion {
+  readonly name: string
+  /** Only later ticks can run. */
+  readonly lastTickMs: number
+  /** The runners that have declared the schedule, with the newest version last. Some may have stopped. */
+  readonly runners: readonly ScheduleRunner[]
+  /** The latest run, unless its saga was deleted. */
+  readonly run: { readonly id: string; readonly state: SagaState } | null
+  /** When an operator asked for a run that has not started yet. */
+  readonly requestedAtMs: number | null
+  readonly isPaused: boolean
+  readonly nowMs: number
+}
+
+interface StoredSchedule
+  extends Record<'name' | 'cron' | 'timezone' | 'saga_name' | 'runners' | 'run_id', string>,
+    Record<'last_tick_ms' | 'requested_at_ms' | 'is_paused' | 'now_ms', unknown> {
+  readonly state: SagaState | null
+}
+
+const LISTED_MAX = 1_000
+/** The server ends a transaction that is idle for this long, so that a paused process cannot stop a schedule. */
+const IDLE_MS = 5_000
+
+export function runIdOf(name: string, tick: Date): string {
+  return `${name}@${tick.toISOString()}`
+}
+
+/** The inverse of `runIdOf`. */
+export function parseRunId(id: string): { readonly name: string; readonly atMs: number } | undefined {
+  const [, name, tick = ''] = /^(.*)@([\d-]+T[\d:.]+Z)$/s.exec(id) ?? []
+  return name === undefined ? undefined : { name, atMs: Date.parse(tick) }
+}
+
+/** True if the latest run has neither ended nor given up. */
+export function hasOpenRun({ run }: ScheduleRow): boolean {
+  return run?.state === 'running' || run?.state === 'compensating'
+}
+
+/** Reads the named schedules, or all. */
+export async function readScheduleRows(
+  store: Store,
+  names?: readonly string[],
+  tx?: Transaction,
+): Promise<ScheduleRow[]> {
+  const { dialect, table } = store
+  const select = sql`select name, cron, timezone, saga_name, runners, run_id, last_tick_ms, requested_at_ms, ${dialect.nowMs} as now_ms,
+      (select state from ${table('saga')} where id = c.run_id) as state,
+      case when ${isPaused(store, sql`'saga/' || c.saga_name`)} then 1 else 0 end as is_paused
+    from ${table('saga_schedule')} as c ${names ? sql`where ${dialect.isOneOf(sql`name`, 'text', names)} order by name` : sql`order by name limit ${LISTED_MAX}`}`
+  const rows = await (tx ? tx.query<StoredSchedule>(select) : store.read<StoredSchedule>(select))
+  return rows.map((row) => ({
+    name: row.name,
+    cron: row.cron,
+    timezone: row.timezone,
+    saga: row.saga_name,
+    lastTickMs: Number(row.last_tick_ms),
+    runners: JSON.parse(row.runners),
+    run: row.state === null ? null : { id: row.run_id, state: row.state },
+    requestedAtMs: row.requested_at_ms === null ? null : Number(row.requested_at_ms),
+    isPaused: Number(row.is_paused) === 1,
+    nowMs: Number(row.now_ms),
+  }))
+}
+
+/** Locks the row until COMMIT. Creates it if necessary: a new schedule begins now. */
+export async function lockSchedule(
+  tx: Transaction,
+  name: string,
+  { cron, timezone, saga }: ScheduleVersion,
+): Promise<ScheduleRow> {
+  const { dialect, table } = tx.store
+  const limit = dialect.setIdleTimeout === undefined ? sql`` : sql`, (${dialect.setIdleTimeout(IDLE_MS)})`
+  await tx.query(
+    sql`insert into ${table('saga_schedule')} as c (name, last_tick_ms, cron, timezone, saga_name)
+      values (${name}, ${dialect.nowMs}, ${cron}, ${timezone}, ${saga}) on conflict (name) do update set cron = c.cron returning name${limit}`,
+  )
+  return (await readScheduleRows(tx.store, [name], tx))[0] as ScheduleRow
+}
+
+/** Needs the lock of `lockSchedule`. */
+export async function writeSchedule(tx: Transaction, row: ScheduleRow): Promise<void> {
+  await tx.execute(
+    sql`update ${tx.store.table('saga_schedule')} set cron = ${row.cron}, timezone = ${row.timezone}, saga_name = ${row.saga},
+        last_tick_ms = ${row.lastTickMs}, runners = ${JSON.stringify(row.runners)}, run_id = ${row.run?.id ?? null}, requested_at_ms = ${row.requestedAtMs}
+      where name = ${row.name}`,
+  )
+}
+
+/** Returns the runners that have neither stopped nor lost their leases. */
+export async function liveRunners(
+  store: Store,
+  runners: readonly ScheduleRunner[],
+  tx?: Transaction,
+): Promise<ScheduleRunner[]> {
+  if (runners.length === 0) return []
+  const { dialect, table } = store
+  const scopes = [...new Set(runners.map(({ saga }) => `${scopeOf(saga)}/members`))]
+  const select = sql`select name from ${table('lease')} where ${dialect.isOneOf(sql`scope`, 'text', scopes)} and until_ms > ${dialect.nowMs}`
+  const members = await (tx ? tx.query<{ name: string }>(select) : store.read<{ name: string }>(select))
+  return runners.filter(({ owner }) => members.some(({ name }) => name === owner))
+}
+
+/**
+ * Call it before an operator continues a saga that gave up. The run of a schedule becomes its open run again.
+ * @throws SAGA_STATE if the schedule has another unfinished run
+ */
+export async function reopenRun(tx: Transaction, id: string): Promise<void> {
+  const name = parseRunId(id)?.name
+  const [found] = name === undefined ? [] : await readScheduleRows(tx.store, [name], tx)
+  if (found === undefined) return
+  const row = await lockSchedule(tx, found.name, found)
+  if (hasOpenRun(row) && row.run?.id !== id)
+    throw new HoldfastError('SAGA_STATE', {
+      reason: `the schedule "${name}" has the unfinished run "${row.run?.id}"; try again when that run has ended`,
+    })
+  await writeSchedule(tx, { ...row, run: { id, state: 'running' } })
+}

@@ -1,0 +1,64 @@
+/**
+ * Shares the slots of one runner among the kinds of sagas.
+ *
+ * The kind with the fewest active sagas is next, and among those the kind whose last turn is longest ago. Turns
+ * do not help while long jobs fill every slot, so one slot stays free for each kind without an active saga, up
+ * to a tenth of all slots.
+ */
+export class SlotShares {
+  readonly #slots: number
+  readonly #kinds: Map<string, { readonly active: number; readonly turn: number }>
+  #active = 0
+  #idleKinds: number
+  #turns = 0
+
+  constructor(slots: number, kinds: readonly string[]) {
+    this.#slots = slots
+    this.#kinds = new Map(kinds.map((name) => [name, IDLE]))
+    this.#idleKinds = kinds.length
+  }
+
+  get active(): number {
+    return this.#active
+  }
+
+  get free(): number {
+    return Math.max(0, this.#slots - this.#active)
+  }
+
+  /** Returns the number of further sagas of this kind that may become active. */
+  roomFor(name: string): number {
+    const own = this.#of(name).active === 0 ? 1 : 0
+    const reserved = Math.min(this.#idleKinds - own, Math.floor(this.#slots / 10))
+    return Math.max(this.free - reserved, Math.min(own, this.free))
+  }
+
+  /** Returns a negative number if the turn of `a` comes before that of `b`. */
+  compare(a: string, b: string): number {
+    const [first, second] = [this.#of(a), this.#of(b)]
+    return first.active - second.active || first.turn - second.turn
+  }
+
+  /** Records that a saga has taken a slot (1), or has given it up (-1). */
+  change(name: string, by: 1 | -1): void {
+    const { active, turn } = this.#of(name)
+    this.#kinds.set(name, { active: active + by, turn: by === 1 ? ++this.#turns : turn })
+    this.#active += by
+    this.#idleKinds += Number(active + by === 0) - Number(active === 0)
+  }
+
+  copy(): SlotShares {
+    const copy = new SlotShares(this.#slots, [])
+    for (const [name, kind] of this.#kinds) copy.#kinds.set(name, kind)
+    copy.#active = this.#active
+    copy.#idleKinds = this.#idleKinds
+    copy.#turns = this.#turns
+    return copy
+  }
+
+  #of(name: string) {
+    return this.#kinds.get(name) ?? IDLE
+  }
+}
+
+const IDLE = { active: 0, turn: 0 }

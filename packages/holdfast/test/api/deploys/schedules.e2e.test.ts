@@ -1,0 +1,119 @@
+import { describe, expect, it } from 'vitest'
+import { storeKinds } from '../../../../../test/support/stores.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import { createAdmin } from '../../../src/api/entries/admin.ts'
+import { advance } from '../../../src/api/entries/testing.ts'
+import { aborted } from '../../../src/core/time/abort.ts'
+import { createMetrics } from '../../../src/integrations/prometheus/index.ts'
+import { holdfast } from '../../cli/run.ts'
+import { freshShop, openShop, record } from '../messages/shop.ts'
+
+const by = { actor: 'ada' }
+const [HOUR, DAY] = [3_600_000, 86_400_000]
+const dailyIn = (hours: number) => `0 ${new Date(Date.now() + hours * HOUR).getUTCHours()} * * *`
+
+describe.each(storeKinds)('schedules on %s', (kind) => {
+  it.each([
+    ['expression', dailyIn(3), 'UTC'],
+    ['time zone', dailyIn(12), 'Asia/Tokyo'],
+  ])('a changed %s has no ticks before its deploy', async (_, cron, timezone) => {
+    const { hf, effects } = await freshShop(kind)
+    await advance(hf.worker([hf.cron('mail', dailyIn(12), (tx) => record(tx, 'old'))]), 6 * HOUR)
+    const worker = hf.worker([hf.cron('mail', cron, (tx) => record(tx, 'new'), { timezone })])
+    await worker.drain()
+    expect(await effects()).toEqual([])
+    await advance(worker, DAY)
+    expect(await effects()).toEqual(['new'])
+  })
+
+  it('the new expression applies although an old process restarts, and the old one after a rollback', async () => {
+    const { url } = await freshShop(kind)
+    const ticks: number[] = []
+    async function start(cron: string) {
+      const { hf } = openShop(url)
+      const worker = hf.worker([hf.cron('mail', cron, (_, tick) => void ticks.push(tick.getTime()))])
+      await worker.start()
+      return worker
+    }
+    const parities = (fromMs: number) => ticks.filter((ms) => ms > fromMs).map((ms) => (ms / 1_000) % 2)
+    await start('0-58/2 * * * * *')
+    const next = await start('1-59/2 * * * * *')
+    const deployedAtMs = Date.now()
+    await start('0-58/2 * * * * *')
+    await until(() => parities(deployedAtMs).length >= 2)
+    expect(parities(deployedAtMs)).not.toContain(0)
+    await next.stop()
+    await until(() => parities(deployedAtMs).includes(0))
+  })
+
+  it('runs only the latest missed tick after a long run, and after a pause', async () => {
+    const { hf } = await freshShop(kind)
+    const admin = createAdmin(hf)
+    const ticks: number[] = []
+    const sweep = hf.saga('sweep', async (s, tick: Date) => {
+      if ((await s.step('note', () => ticks.push(tick.getTime()))) === 1) await s.sleep('slow', 2.5 * DAY)
+    })
+    const worker = hf.worker([hf.cron('daily', dailyIn(12), sweep)])
+    for (let day = 0; day < 4; day++) await advance(worker, DAY)
+    await admin.run({ action: 'workers.pause', filter: { name: 'sweep' } }, by)
+    for (let day = 0; day < 2; day++) await advance(worker, DAY)
+    await admin.run({ action: 'workers.resume', filter: { name: 'sweep' } }, by)
+    await worker.drain()
+    expect(ticks.map((ms) => (ms - Number(ticks[0])) / DAY)).toEqual([0, 3, 5])
+  })
+
+  it.each(['failed', 'stuck'] as const)(
+    'a %s run blocks no tick, and a retry does not overlap another run',
+    async (state) => {
+      const { hf } = await freshShop(kind)
+      const broken = hf.saga('broken', async (s, _: Date) => {
+        if (state === 'stuck') {
+          await s.pivot('pivot', () => {})
+          throw new Error('down')
+        }
+        await s.step('work', () => Promise.reject(new Error('down')), { retry: { maxAttempts: 1 } })
+      })
+      const worker = hf.worker([hf.cron('daily', dailyIn(12), broken)])
+      for (let day = 0; day < 2; day++) await advance(worker, DAY)
+      expect(await createAdmin(hf).run({ action: 'sagas.retry', filter: { state } }, by)).toMatchObject({
+        ids: [expect.any(String)],
+        skipped: [{ reason: expect.stringContaining('unfinished run') }],
+      })
+    },
+  )
+
+  it('counts an overdue tick as lag, until an operator retires the schedule', async () => {
+    const { hf, url } = await freshShop(kind)
+    const run = (...words: string[]) => holdfast([...words, '--store', url])
+    const worker = hf.worker([hf.cron('invoices', '* * * * * *', () => {})])
+    await worker.start()
+    expect(await run('schedules', 'retire', 'invoices')).toMatchObject({
+      code: 1,
+      out: expect.stringContaining('still runs'),
+    })
+    await worker.stop()
+    await until(
+      async () => (await run('status', '--max-lag', '1s')).out.includes('PROBLEM: schedule "invoices" lags'),
+      { intervalMs: 500 },
+    )
+    using metrics = createMetrics(hf)
+    expect(await metrics()).toMatch(/holdfast_schedule_lag_seconds\{schedule="invoices"\} [1-9]/)
+    expect((await run('schedules', 'retire', 'invoices')).code).toBe(0)
+    expect((await run('schedules', '--json')).json().items).toEqual([])
+  })
+
+  it('runs ticks and a requested run while other jobs hold every slot', async () => {
+    const { hf, url, effects } = await freshShop(kind)
+    const bulk = hf.saga('bulk', (s) => s.step('work', ({ signal }) => aborted(signal)))
+    const schedules = ['@yearly', '* * * * * *'].map((cron, i) =>
+      hf.cron(`c${i}`, cron, (tx) => record(tx, `c${i}`)),
+    )
+    for (let i = 0; i < 5; i++) await bulk.start(hf, undefined, { priority: 1_000 })
+    const worker = hf.worker([bulk, ...schedules], { sagas: { concurrency: 2 } })
+    await worker.start()
+    expect((await holdfast(['schedules', 'run', 'c0', '--store', url])).code).toBe(0)
+    await until(async () => (await effects()).length > 2 && (await effects()).includes('c0'))
+    expect((await effects()).filter((name) => name === 'c0')).toHaveLength(1)
+    await worker.stop({ drainTimeoutMs: 0 })
+  })
+})
