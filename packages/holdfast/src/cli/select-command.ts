@@ -74,6 +74,9 @@ export async function selectCommand(
   function defineCommand(parser: Parser, command: Command): void {
     describe(parser, command)
     addOptions(parser, command.options)
+    parser.hook('preSubcommand', (_, next) => {
+      current = next
+    })
     parser.action(() => {
       const foreign = Object.keys(values).find((name) => !(name in command.options || name in COMMON_OPTIONS))
       if (foreign !== undefined) parser.error(`unknown option '--${foreign}'`)

@@ -62,6 +62,7 @@ describe.each(storeKinds)('the life cycle of a consumer on %s', (kind) => {
     await drain('crm')
     expect((await holdfast(['consumers', 'rename', 'crm', 'sales', '--store', url])).code).toBe(0)
     await admin.run(rename('sales', 'leads'), by)
+    expect((await admin.run(remove, by)).skipped[0]?.reason).toContain('now named "leads"')
     await admin.run({ action: 'messages.retry', filter: { all: true } }, by)
     await drain('leads')
     await publish('b')

@@ -89,6 +89,24 @@ describe.each(storeKinds)('sagas in a deploy on %s', (kind) => {
     ])
   })
 
+  it('reports no problem for a compensated failure with unchanged code', async () => {
+    const { hf } = await freshShop(kind)
+    const order = hf.saga('order', async (s) => {
+      await s.step('charge', () => {}, { compensate() {} })
+      await s.all('both', {
+        wait: (b) => b.receive('never'),
+        ship: (b) =>
+          b.step('ship', () => Promise.reject(new Error('down')), {
+            retry: { maxAttempts: 1 },
+            compensate() {},
+          }),
+      })
+    })
+    await order.start(hf, undefined)
+    await hf.worker([order]).drain()
+    expect(await checkUpgrade(hf, [order])).toEqual({ checked: 1, problems: [] })
+  })
+
   it.each(['step', 'transaction', 'compensation', 'handler'])(
     'costs a %s no attempt to be stopped seven times',
     async (what) => {

@@ -2,6 +2,7 @@
 import { plural } from '../../../core/text/plural.ts'
 import { checkArguments } from '../../../core/validation/arguments.ts'
 import {
+  type ConsumerName,
   readConsumerNames,
   removeConsumer,
   renameConsumer,
@@ -11,7 +12,7 @@ import { fitsWithTopic } from '../../../messaging/inbox/consumer-options.ts'
 import type { GroupName } from '../../../messaging/queue/log.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
-import { liveRunners, readScheduleRows } from '../../../workflows/saga/journal/schedule-rows.ts'
+import { hasOpenRun, liveRunners, readScheduleRows } from '../../../workflows/saga/journal/schedule-rows.ts'
 import type { ConsumerFilter } from '../model.ts'
 import { COUNT_MAX, type Context, exactReader } from '../paging/reader.ts'
 import { readWorkers } from '../queries/workers.ts'
@@ -25,28 +26,29 @@ interface Preview {
   readonly warnings: readonly string[]
 }
 
-const STILL_RUNS = 'a process still runs it; deploy code without it first, or see "holdfast workers pause"'
+const STILL_RUNS = 'a process still runs it; deploy code without it first'
 
 export function consumersToRemove({ store }: Context, { name, topic }: ConsumerFilter): Targets {
   async function select(): Promise<Preview[]> {
     const workers = (await readWorkers(await exactReader(store))).flatMap(({ id, topic, ...worker }) =>
       topic !== null && [worker.name, ...worker.formerNames].includes(name)
-        ? [{ topic, group: id.slice('inbox/'.length, -topic.length - 1) }]
+        ? [{ topic, group: id.slice('inbox/'.length, -topic.length - 1), name: worker.name }]
         : [],
     )
     // The consumers of a shared queue have their leases in other databases.
-    const shared = await store.read<GroupName>(
-      sql`select topic, group_name as "group" from ${store.table('queue_group')} where group_name = ${name}`,
+    const shared = await store.read<ConsumerName>(
+      sql`select topic, group_name as "group", group_name as name from ${store.table('queue_group')} where group_name = ${name}`,
     )
     const previews: Preview[] = []
     for (const consumer of new Map([...shared, ...workers].map((one) => [one.topic, one])).values())
-      if (consumer.topic === (topic ?? consumer.topic)) previews.push(await previewRemoval(store, consumer))
+      if (consumer.topic === (topic ?? consumer.topic))
+        previews.push(await previewRemoval(store, consumer, name))
     return previews
   }
   return previewed(select, (_, consumer) => removeConsumer(store, JSON.parse(consumer)))
 }
 
-async function previewRemoval(store: Store, consumer: GroupName): Promise<Preview> {
+async function previewRemoval(store: Store, consumer: ConsumerName, given: string): Promise<Preview> {
   const { held, queued, parked, dead } = rowsOfConsumer(store, consumer)
   const count = (rows: Sql) =>
     sql`(select count(*) from (select 1 from ${rows} limit ${COUNT_MAX + 1}) as counted)`
@@ -57,7 +59,11 @@ async function previewRemoval(store: Store, consumer: GroupName): Promise<Previe
     plural(Number(n) > COUNT_MAX ? `${COUNT_MAX}+` : Number(n), noun)
   return {
     item: itemOf(consumer),
-    refusal: Number(row?.held) > 0 && STILL_RUNS,
+    // An operator who tidies up after a rename must not delete the work of the new name.
+    refusal:
+      given !== consumer.name
+        ? `it is now named "${consumer.name}", and a former name needs no removal`
+        : Number(row?.held) > 0 && STILL_RUNS,
     warnings: [
       `deletes ${counted(row?.waiting, 'waiting event')} and ${counted(row?.dead, 'dead letter')} of "${consumer.topic}"`,
       `if a broker holds the group "${consumer.group}", delete the group there too`,
@@ -95,7 +101,10 @@ export function schedulesToRetire({ store }: Context, name: string): Targets {
     const [row] = await readScheduleRows(store, [name])
     if (row === undefined) return []
     const refusal = (await liveRunners(store, row.runners)).length > 0 && STILL_RUNS
-    return [{ item: [name, JSON.stringify(row.runners)], refusal, warnings: [] }]
+    const warnings = hasOpenRun(row)
+      ? [`the unfinished run "${row.run?.id}" stays, and needs a worker with its code`]
+      : []
+    return [{ item: [name, JSON.stringify(row.runners)], refusal, warnings }]
   }
   return previewed(
     select,
