@@ -50,7 +50,7 @@ describe.each(storeKinds)('lifetimes on %s', (kind) => {
     await advance(stranger, 2 * DAY_MS)
     expect(await counts()).toEqual([0, 0, 1, 0, 0, 0])
     expect(await count(db, "lease where scope like 'saga/%/members'")).toBe(0)
-    expect(await count(db, "lease where scope = 'saga/pay'")).toBe(16)
+    expect(await count(db, "lease where scope = 'saga/pay'")).toBe(20)
   })
 
   it('keeps unfinished events, and the children and barrier rows of an unfinished saga', async () => {
