@@ -156,7 +156,7 @@ describe.each(storeKinds)('operations on dead letters on %s', (kind) => {
       { id: 'd1', outcome: 'skipped' },
       { id: 'd2', outcome: 'done' },
     ])
-    // This store has no outbox to which the message could return.
+    await store.execute('drop table holdfast_outbox') // the message cannot return there
     expect(
       await run(operations, {
         action: 'dead-letters.retry',

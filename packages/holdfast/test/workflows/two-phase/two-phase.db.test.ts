@@ -250,6 +250,23 @@ describe('foreign prepared transactions', () => {
   })
 })
 
+it('keeps a commit for the retention of the coordinator that made it', async () => {
+  await using world = await openWorld('orders')
+  await using patient = world.coordinator({ retentionMs: 86_400_000 })
+  await move(patient, world, 'a')
+  await expect.poll(() => patient.decisions({ finished: true })).toHaveLength(1)
+  for (const [agedMs, left] of [
+    [80_000_000, 1],
+    [7_000_000, 0],
+  ] as const) {
+    await world.log.execute(sql`update holdfast_two_phase set begun_at_ms = begun_at_ms - ${agedMs}`)
+    for (const store of [world.orders, world.payments])
+      await store.execute(sql`update holdfast_two_phase_receipt set begun_at_ms = begun_at_ms - ${agedMs}`)
+    await world.coordinator().recover()
+    expect(await patient.decisions({ finished: true })).toHaveLength(left)
+  }
+})
+
 it('prunes an abort decision only after a week', async () => {
   await using world = await openWorld('orders')
   const armed = failpoints.arm('two-phase.prepared', 'pause', { times: 1 })
