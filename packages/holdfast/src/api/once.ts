@@ -7,7 +7,7 @@ import { decodeResult, encodeCompared, encodeResult } from '../core/validation/c
 import { canonicalJson } from '../core/validation/json.ts'
 import { type EntriesOf, lifetimeMs, resolveOptions, storedName } from '../core/validation/option-schemas.ts'
 import { storeRecordResult, writeIdempotencyRecord } from '../primitives/idempotency/record.ts'
-import { IDEMPOTENCY_RECORD_KEY_MAX } from '../primitives/idempotency/record-key.ts'
+import { IDEMPOTENCY_RECORD_KEY_MAX, ONCE_SCOPES } from '../primitives/idempotency/record-key.ts'
 import { RECORD_RETENTION_MS } from '../primitives/idempotency/tables.ts'
 import { applicationTx, refuseNesting } from '../store/orm/application-tx.ts'
 import { sql } from '../store/sql/sql.ts'
@@ -30,10 +30,6 @@ export interface OnceRequest {
   readonly input?: unknown
 }
 
-/**
- * All keys share this scope of the table, so that one loop prunes them. The caller's scope is the `phase`.
- */
-const RECORD_SCOPE = 'once'
 const MAX_RESULT_BYTES = 2_000_000
 
 export const OnceOptions = v.object({ retentionMs: v.optional(lifetimeMs, RECORD_RETENTION_MS) })
@@ -67,7 +63,7 @@ export async function once<Tx, T>(
   )
   const settings = resolveOptions('hf.once', Settings, given)
   refuseNesting('hf.once', owner.store)
-  return (await runOnce(owner, request, work, { ...settings, ifRunning: 'wait' })).result
+  return (await runOnce(owner, request, work, { ...settings, chosenBy: 'server' })).result
 }
 
 export function isScope(name: string, scope: unknown): Check {
@@ -81,7 +77,7 @@ const HASH_LENGTH = 43
  * Inserts the key, runs `work` and stores its result, all in one transaction that belongs to this call. An
  * error therefore rolls back the key together with the writes, even if the caller catches it.
  *
- * A concurrent call with the same key waits for the insert. With `ifRunning: 'refuse'` it fails instead, so
+ * A concurrent call with the same key waits for the insert. With the key of a client, it fails instead, so
  * that impatient clients cannot occupy all connections.
  * @throws IDEMPOTENCY_KEY_REUSED, IDEMPOTENCY_KEY_IN_USE
  */
@@ -89,14 +85,14 @@ export async function runOnce<Tx, T>(
   { store, onceRetentionMs: retentionMs }: Internals,
   request: OnceRequest,
   work: (tx: Tx) => T | PromiseLike<T>,
-  { ifRunning, ...settings }: OnceSettings & { readonly ifRunning: 'wait' | 'refuse' },
+  { chosenBy, ...settings }: OnceSettings & { readonly chosenBy: keyof typeof ONCE_SCOPES },
 ): Promise<{ readonly result: T; readonly isReplay: boolean }> {
   const { key, scope = '', input } = request
   const hash = hashOf(input)
-  const record = { scope: RECORD_SCOPE, id: key, phase: scope, retentionMs }
+  const record = { scope: ONCE_SCOPES[chosenBy], id: key, phase: scope, retentionMs }
   const { stored, isReplay } = await store.transaction(
     async (tx) => {
-      if (ifRunning === 'refuse' && (await isRunning(tx, key, scope)))
+      if (chosenBy === 'client' && (await isRunning(tx, key, scope)))
         throw new HoldfastError('IDEMPOTENCY_KEY_IN_USE', undefined)
       const recorded = await writeIdempotencyRecord(tx, record)
       if (recorded.kind === 'repeated') return { stored: recorded.result ?? '', isReplay: true }
@@ -124,10 +120,10 @@ function hashOf(input: unknown): string {
  */
 async function isRunning(tx: BegunTransaction, key: string, scope: string): Promise<boolean> {
   if (tx.store.dialect.singleWriter) return false
-  const name = JSON.stringify([RECORD_SCOPE, scope, key])
+  const name = JSON.stringify([ONCE_SCOPES.client, scope, key])
   const rows = await tx.query(
     sql`select 1 as running where not exists (select from ${tx.store.table('idempotency_record')}
-      where scope = ${RECORD_SCOPE} and id = ${key} and phase = ${scope}) and not pg_try_advisory_xact_lock(hashtextextended(${name}, 0))`,
+      where scope = ${ONCE_SCOPES.client} and id = ${key} and phase = ${scope}) and not pg_try_advisory_xact_lock(hashtextextended(${name}, 0))`,
   )
   return rows.length > 0
 }

@@ -1,4 +1,3 @@
-import { createHash } from 'node:crypto'
 import * as v from 'valibot'
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments, isFunction } from '../../core/validation/arguments.ts'
@@ -10,12 +9,13 @@ import {
   functionOf,
   resolveOptions,
 } from '../../core/validation/option-schemas.ts'
-import { readBody } from '../../core/validation/read-body.ts'
+import { isUnread, readBody } from '../../core/validation/read-body.ts'
 import { refuseNesting } from '../../store/orm/application-tx.ts'
 import { isolation } from '../../store/transaction/transaction-options.ts'
 import type { Holdfast } from '../holdfast.ts'
 import { internalsOf } from '../internals.ts'
 import { isScope, type OnceSettings, runOnce } from '../once.ts'
+import { fingerprintOf } from './request-fingerprint.ts'
 
 export interface IdempotentOptions<Context> extends Pick<OnceSettings, 'isolation' | 'timeoutMs'> {
   /**
@@ -60,12 +60,12 @@ class Refusal {
  * client can retry with the same key. The route itself responds with:
  * - 400 if the key is missing or malformed;
  * - 409 while the first request with this key is still running;
- * - 422 if the key was used with another method, path, query or body.
+ * - 422 if the key was used with another method, path, query or body. JSON and forms are compared by content.
  *
  * The route is a function from `Request` to `Response`, as Next.js and Hono expect. Its second argument is
  * passed to `scope` and `handler`. For Express, Fastify and NestJS, wrap it in `toNodeHandler`.
  *
- * @throws CONFIG_INVALID if an option is invalid
+ * @throws CONFIG_INVALID if an option is invalid, or other code has read the body
  * @see IETF, "The Idempotency-Key HTTP Header Field" (draft-ietf-httpapi-idempotency-key-header)
  * @example
  * ```ts
@@ -102,6 +102,7 @@ export function idempotent<Tx, Context = void>(
         : 'scope must return the owner of the request',
     )
     refuseNesting('idempotent', internals.store)
+    checkArguments('idempotent', isUnread(request))
     const body = await readBody(request, maxPayloadBytes)
     if (body === undefined) return problem(413, `The request has more than ${maxPayloadBytes} bytes`)
 
@@ -117,12 +118,13 @@ export function idempotent<Tx, Context = void>(
       const headers = [...response.headers].filter(([name]) => name !== 'set-cookie')
       return { status: response.status, headers, body: new Uint8Array(await response.arrayBuffer()) }
     }
-    const { pathname, search } = new URL(request.url)
-    const input = [request.method, pathname, search, createHash('sha256').update(body).digest('hex')]
     const { result, isReplay } =
       key === null
         ? { result: await hf.transaction(work, settings), isReplay: false }
-        : await runOnce(internals, { scope: owner, key, input }, work, { ...settings, ifRunning: 'refuse' })
+        : await runOnce(internals, { scope: owner, key, input: fingerprintOf(request, body) }, work, {
+            ...settings,
+            chosenBy: 'client',
+          })
     const more: [string, string][] = isReplay
       ? [['idempotent-replayed', 'true']]
       : cookies.map((cookie) => ['set-cookie', cookie])

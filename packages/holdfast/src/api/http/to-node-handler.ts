@@ -74,6 +74,9 @@ function parsedBody(parsed: unknown, headers: Headers): string | Uint8Array | nu
   checkArguments(
     'toNodeHandler',
     !type.startsWith('multipart/') || 'a parser has consumed the multipart body; remove it from this route',
+    parsed !== undefined ||
+      !(Number(headers.get('content-length')) > 0 || headers.has('transfer-encoding')) ||
+      'middleware has read the body without setting request.body; mount this route before it',
   )
   headers.delete('content-length')
   headers.delete('content-encoding')

@@ -12,3 +12,11 @@ export async function readBody(
   }
   return Buffer.concat(chunks)
 }
+
+/** Returns true, or the problem. */
+export function isUnread(request: Request): true | string {
+  return (
+    !(request.bodyUsed || request.body?.locked) ||
+    'other code has read the body of the request; let that code read request.clone(), or read the body only in the handler'
+  )
+}

@@ -15,3 +15,9 @@ export interface IdempotencyRecordKey {
  * entry above 3,072 bytes and count 4 bytes per character, so the three limits together must not exceed 768.
  */
 export const IDEMPOTENCY_RECORD_KEY_MAX = { scope: 200, id: 400, phase: 160 } as const
+
+/**
+ * The scopes of `once` and of `idempotent`. They differ, so that a client cannot take a key of the server. The
+ * caller's own scope is the `phase`.
+ */
+export const ONCE_SCOPES = { server: 'once', client: 'request' } as const

@@ -2,7 +2,7 @@ import { type Logger, toLog } from '../../../core/diagnostics/log.ts'
 import { isHoldfastError } from '../../../core/errors/errors.ts'
 import type { Stored } from '../../../core/validation/codec.ts'
 import { encodeResult } from '../../../core/validation/codec.ts'
-import { readBody } from '../../../core/validation/read-body.ts'
+import { isUnread, readBody } from '../../../core/validation/read-body.ts'
 import { checkSchema, type StandardSchemaV1 } from '../../../core/validation/standard-schema.ts'
 import { runForRequest } from '../../../primitives/callback/run-application-code.ts'
 import { applicationTx } from '../../../store/orm/application-tx.ts'
@@ -101,6 +101,8 @@ async function readInput(
   phase: StepPhase,
   request: Request,
 ): Promise<unknown> {
+  const unread = isUnread(request)
+  if (unread !== true) throw invalidCall(unread)
   const body = await readBody(request, maxPayloadBytes).catch((cause: unknown) => {
     throw invalidCall('cannot read the body', { cause })
   })
