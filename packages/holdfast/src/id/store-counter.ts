@@ -69,7 +69,7 @@ async function reserve(
           { name: 'next_sequence', type: 'bigint' },
         ],
         [[name, instance, 0n]],
-        { onConflict: 'ignore' },
+        { skipExisting: '(name, instance)' },
       ),
     )
     await advance()

@@ -10,6 +10,7 @@ import { judgeSchema } from '../doctor/judge-schema.ts'
 import { readPostgresFacts } from '../doctor/postgres-facts.ts'
 import { judgeProxy, readProxyFacts } from '../doctor/proxy.ts'
 import { judgeSagas, readSagaFacts } from '../doctor/sagas.ts'
+import { judgeSequences } from '../doctor/sequences.ts'
 import { judgeSqlite, readSqliteFacts } from '../doctor/sqlite-findings.ts'
 import { judgeUnattended } from '../doctor/unattended.ts'
 import { type OpenedStore, STORE_OPTIONS, withStore } from '../open-store.ts'
@@ -98,7 +99,15 @@ async function examine(opened: OpenedStore, plan: Plan): Promise<DoctorFinding[]
         )
       : judgeProxy(await readProxyFacts(opened.pool))
   const facts = await readPostgresFacts(store)
-  return [...schema, ...clock, ...unattended, ...sagas, proxy, ...judgePostgres(facts, plan)]
+  return [
+    ...schema,
+    ...clock,
+    ...unattended,
+    ...sagas,
+    ...(await judgeSequences(store)),
+    proxy,
+    ...judgePostgres(facts, plan),
+  ]
 }
 
 interface Plan {

@@ -78,7 +78,11 @@ export async function countStart(
   const table = tx.store.table('inbox_attempt')
   const nowMs = tx.store.clock.now()
   const row = [record.scope, record.id, record.phase, 1, nowMs]
-  if ((await tx.execute(tx.store.dialect.insertRows(table, COLUMNS, [row], { onConflict: 'ignore' }))) === 1)
+  if (
+    (await tx.execute(
+      tx.store.dialect.insertRows(table, COLUMNS, [row], { skipExisting: '(scope, id, phase)' }),
+    )) === 1
+  )
     return 1
   if (!isAlone) return undefined
   const [counted] = await tx.query<{ attempts: number }>(

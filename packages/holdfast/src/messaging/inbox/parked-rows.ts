@@ -59,7 +59,9 @@ export async function insertParked(
     ...[message.id, message.key, JSON.stringify(message.headers ?? {}), message.payload, error],
   ])
   await tx.execute(
-    store.dialect.insertRows(store.table('inbox_parked'), COLUMNS, rows, { onConflict: 'ignore' }),
+    store.dialect.insertRows(store.table('inbox_parked'), COLUMNS, rows, {
+      skipExisting: '(message_id, scope, topic)',
+    }),
   )
 }
 

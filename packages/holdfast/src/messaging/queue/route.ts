@@ -25,7 +25,7 @@ export async function readRoute(store: Store): Promise<string | null> {
   const route = store.table('queue_head')
   const [row] = await store.read<{ broker: string | null }>(sql`select broker from ${route}`)
   if (row !== undefined) return row.broker
-  await store.execute(sql`insert into ${route} (id) values (1) on conflict do nothing`)
+  await store.execute(sql`insert into ${route} (id) values (1) on conflict (id) do nothing`)
   return readRoute(store)
 }
 

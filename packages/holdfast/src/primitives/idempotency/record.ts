@@ -158,11 +158,13 @@ async function insertIdempotencyRecords(
   const id = many ? sql`wanted.id` : sql`${only}`
   const select = sql`select ${scope}, ${id}, ${phase}, ${epoch ?? lease?.epoch ?? 0n}, ${dialect.nowMs}, ${BigInt(retentionMs)}${from} where 1 = 1`
   if (!many) {
-    const changed = await tx.execute(dialect.insertSelect(table, COLUMNS, select, { onConflict: 'ignore' }))
+    const changed = await tx.execute(
+      dialect.insertSelect(table, COLUMNS, select, { skipExisting: '(scope, id, phase)' }),
+    )
     return changed === 1 ? [only] : []
   }
   const rows = await tx.query<{ id: string }>(
-    dialect.insertSelect(table, COLUMNS, select, { onConflict: 'ignore', returning: ['id'] }),
+    dialect.insertSelect(table, COLUMNS, select, { skipExisting: '(scope, id, phase)', returning: ['id'] }),
   )
   return rows.map((row) => row.id)
 }

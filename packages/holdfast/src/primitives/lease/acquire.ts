@@ -148,7 +148,7 @@ async function insertMissing(tx: Transaction, { scope, names, owner, ttlMs }: Le
       store.table('lease'),
       ['scope', 'name', 'owner', 'epoch', 'until_ms', 'ttl_ms'],
       sql`select ${scope}, wanted.name, ${owner}, 1, ${dialect.nowMs} + ${ttlMs}, ${ttlMs} from ${wanted} where 1 = 1`,
-      { onConflict: 'ignore' },
+      { skipExisting: '(scope, name)' },
     ),
   )
 }

@@ -14,7 +14,7 @@ const FOREVER_MS = 2 ** 52
 export async function pauseScope(store: Store, scope: string, actor: string): Promise<boolean> {
   const inserted = await store.execute(
     sql`insert into ${store.table('lease')} (scope, name, owner, epoch, until_ms, ttl_ms)
-      values (${PAUSED}, ${scope}, ${actor}, 1, ${FOREVER_MS}, ${FOREVER_MS}) on conflict do nothing`,
+      values (${PAUSED}, ${scope}, ${actor}, 1, ${FOREVER_MS}, ${FOREVER_MS}) on conflict (scope, name) do nothing`,
   )
   return inserted === 1
 }

@@ -33,7 +33,7 @@ export async function insertAck(
       tx.store.table('replica_ack'),
       ['change_id', 'replica', 'at_ms'],
       sql`select ${change}, ${replica}, ${dialect.nowMs} where 1 = 1`,
-      { onConflict: 'ignore' },
+      { skipExisting: '(change_id, replica)' },
     ),
   )
 }

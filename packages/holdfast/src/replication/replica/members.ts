@@ -35,6 +35,8 @@ export async function identify(tx: Transaction, { id, set, members }: Membership
   if (found !== undefined) return assertSelf(found, id)
   const { dialect } = tx.store
   const table = tx.store.table('replica_member')
+  // Without this lock, concurrent inserts of one id could conflict on the primary key instead.
+  if (dialect.lockIds !== undefined) await tx.query(dialect.lockIds([IDENTIFY_LOCK]))
   // If two processes store different ids concurrently, the partial unique index lets only one insert succeed.
   await tx.execute(
     dialect.insertSelect(
@@ -42,13 +44,15 @@ export async function identify(tx: Transaction, { id, set, members }: Membership
       ['replica', 'is_self', 'settings'],
       sql`select ${id}, 1, ${JSON.stringify({ set, members })} where 1 = 1`,
       {
-        onConflict: 'ignore',
+        skipExisting: '(is_self) where is_self = 1',
       },
     ),
   )
   assertSelf(await readOwnId(tx), id)
   return false
 }
+
+const IDENTIFY_LOCK = 7165063410257822n
 
 export interface Membership {
   readonly id: ReplicaId

@@ -79,7 +79,7 @@ async function insertRecord(tx: Transaction, record: RecordId, state: RecordStat
       tx.store.table('replica_record'),
       ['collection', 'record_key', 'vector', 'siblings', 'dead', 'bucket', 'digest', 'changed_at_ms'],
       sql`select ${record.collection}, ${record.key}, ${vector}, ${siblings}, ${dead}, ${bucket}, ${digest}, ${dialect.nowMs} where 1 = 1`,
-      { onConflict: 'ignore' },
+      { skipExisting: '(collection, record_key)' },
     ),
   )
   return changed === 1

@@ -28,7 +28,7 @@ export const postgresDialect: Dialect = {
 
   insertRows(table, columns, rows, options = {}) {
     const names = sql.names(columns)
-    const conflict = sql.raw(options.onConflict === 'ignore' ? ' on conflict do nothing' : '')
+    const conflict = sql.raw(options.skipExisting ? ` on conflict ${options.skipExisting} do nothing` : '')
     const [only] = rows
     if (rows.length === 1 && only !== undefined) {
       // The casts fix the parameter types, so that one prepared statement works for all values.
@@ -60,7 +60,7 @@ export const postgresDialect: Dialect = {
 
   insertSelect(table, columns, select, options = {}) {
     const names = sql.names(columns)
-    const conflict = sql.raw(options.onConflict === 'ignore' ? ' on conflict do nothing' : '')
+    const conflict = sql.raw(options.skipExisting ? ` on conflict ${options.skipExisting} do nothing` : '')
     const returning = options.returning ? sql` returning ${sql.names(options.returning)}` : sql.raw('')
     return sql`insert into ${table} (${names}) ${select}${conflict}${returning}`
   },

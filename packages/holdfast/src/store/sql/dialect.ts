@@ -74,12 +74,15 @@ export interface Dialect {
   /** The SQL function that returns the greatest of its arguments. The arguments must not be null. */
   readonly greatest: Sql
 
-  /** Builds one statement that inserts all rows in order. `onConflict: 'ignore'` skips existing rows. */
+  /**
+   * Builds one statement that inserts all rows in order. `skipExisting` is a conflict target, such as `(id)`. Any
+   * other conflict is an error, because it does not show that the row exists.
+   */
   insertRows(
     table: Sql,
     columns: readonly InsertColumn[],
     rows: readonly (readonly SqlValue[])[],
-    options?: { onConflict?: 'ignore' },
+    options?: { skipExisting?: string },
   ): Sql
 
   /** Builds a table expression for FROM that contains `rows`. The SQL text does not depend on the rows. */
@@ -93,7 +96,7 @@ export interface Dialect {
     table: Sql,
     columns: readonly string[],
     select: Sql,
-    options?: { onConflict?: 'ignore'; returning?: readonly string[] },
+    options?: { skipExisting?: string; returning?: readonly string[] },
   ): Sql
 
   /** An integer expression whose value changes after a server restart or a failover. Constant on SQLite. */

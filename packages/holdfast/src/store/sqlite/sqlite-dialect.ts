@@ -20,14 +20,14 @@ export const sqliteDialect: Dialect = {
 
   insertRows(table, columns, rows, options = {}) {
     const names = sql.names(columns)
-    const verb = sql.raw(options.onConflict === 'ignore' ? 'insert or ignore' : 'insert')
+    const conflict = sql.raw(options.skipExisting ? ` on conflict ${options.skipExisting} do nothing` : '')
     const [only] = rows
     if (rows.length === 1 && only !== undefined) {
-      return sql`${verb} into ${table} (${names}) values (${sql.join(columns.map((_, i) => sql`${only[i] ?? null}`))})`
+      return sql`insert into ${table} (${names}) values (${sql.join(columns.map((_, i) => sql`${only[i] ?? null}`))})${conflict}`
     }
     // One JSON parameter holds all rows. This keeps the text constant and avoids SQLite's parameter limit.
     const members = sql.join(columns.map((_, i) => sql.raw(`value ->> ${i}`)))
-    return sql`${verb} into ${table} (${names}) select ${members} from json_each(${toJsonArray(rows.map((row) => toJsonArray(row.map(member))))})`
+    return sql`insert into ${table} (${names}) select ${members} from json_each(${toJsonArray(rows.map((row) => toJsonArray(row.map(member))))}) where true${conflict}`
   },
 
   rowsAs(alias, columns, rows) {
@@ -38,7 +38,7 @@ export const sqliteDialect: Dialect = {
 
   insertSelect(table, columns, select, options = {}) {
     const names = sql.names(columns)
-    const conflict = sql.raw(options.onConflict === 'ignore' ? ' on conflict do nothing' : '')
+    const conflict = sql.raw(options.skipExisting ? ` on conflict ${options.skipExisting} do nothing` : '')
     const returning = options.returning ? sql` returning ${sql.names(options.returning)}` : sql.raw('')
     return sql`insert into ${table} (${names}) ${select}${conflict}${returning}`
   },

@@ -147,7 +147,7 @@ export async function decideAbort(
       // If the conflicting row is deleted before the read, insert again instead of guessing the decision.
       for (;;) {
         const inserted = await tx.execute(
-          dialect.insertSelect(table('two_phase'), COLUMNS, select, { onConflict: 'ignore' }),
+          dialect.insertSelect(table('two_phase'), COLUMNS, select, { skipExisting: '(id)' }),
         )
         if (inserted === 1) return { decision: 'abort', first: true }
         const decision = await readDecision(tx, row.id)

@@ -6,11 +6,11 @@ import { createHash, randomUUID } from 'node:crypto'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../../store/store.ts'
 import { parseIdentity, type SagaEnd, type SagaRow, STAGE } from './rows.ts'
+import { SIGNAL_CLOCK } from './tables.ts'
 
 export interface Signal {
   /**
-   * The sequence number, which defines the order of signals. Use `key` to identify a signal, because a store
-   * that was restored from a backup reuses numbers.
+   * Defines the order of a saga's signals. Use `key` to identify a signal, because numbers can repeat.
    */
   readonly number: number
   readonly key: string
@@ -113,12 +113,17 @@ function insertFor(
   const sentAt = sentAtMs
     ? sql`case when ${claimed} between 1 and ${dialect.nowMs} then ${claimed} else ${dialect.nowMs} end`
     : dialect.nowMs
+  // A signal follows the earlier ones even if the clock went back. SQLite's row id does that by itself.
+  const number = dialect.singleWriter
+    ? sql`null`
+    : sql`greatest(${sql.raw(SIGNAL_CLOCK)}, (select e.number + 1 from ${table('saga_signal')} as e
+        where e.incarnation = ${table('saga')}.incarnation order by e.number desc limit 1))`
   return tx.execute(
     dialect.insertSelect(
       table('saga_signal'),
-      ['saga_id', 'incarnation', 'unread_in', 'name', 'id', 'payload', 'sent_at_ms'],
-      sql`select id, incarnation, partition_name, ${name}, ${id}, ${payload}, ${sentAt} from ${table('saga')} where ${receiver}`,
-      { onConflict: 'ignore' },
+      ['number', 'saga_id', 'incarnation', 'unread_in', 'name', 'id', 'payload', 'sent_at_ms'],
+      sql`select ${number}, id, incarnation, partition_name, ${name}, ${id}, ${payload}, ${sentAt} from ${table('saga')} where ${receiver}`,
+      { skipExisting: '(incarnation, name, id)' },
     ),
   )
 }

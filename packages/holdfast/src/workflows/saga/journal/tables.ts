@@ -3,10 +3,10 @@ import type { Ddl } from '../../../store/migrations/ddl.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import { SAGA_RETENTION_MS } from './rows.ts'
 
-const AUTO_INCREMENT = {
-  postgres: 'bigint generated always as identity primary key',
-  sqlite: 'integer primary key autoincrement',
-}
+/** Microseconds since 1970. A sequence would begin again after a move by logical replication. */
+export const SIGNAL_CLOCK = "(date_part('epoch', clock_timestamp()) * 1000000)::bigint"
+
+const SIGNAL_NUMBER = { postgres: `bigint not null default ${SIGNAL_CLOCK}`, sqlite: 'integer primary key' }
 
 const INTERRUPTED_OFTEN = 'interruptions >= 3'
 
@@ -129,7 +129,7 @@ export const sagaTables: Ddl = ({ table, index }, { dialect, bigint, clustered, 
   primary key (incarnation, position)
 )${updated}`,
   `create table ${table('saga_signal')} (
-  number ${AUTO_INCREMENT[dialect]},
+  number ${SIGNAL_NUMBER[dialect]},
   saga_id text not null,
   incarnation ${bigint} not null,
   unread_in text,
@@ -138,8 +138,9 @@ export const sagaTables: Ddl = ({ table, index }, { dialect, bigint, clustered, 
   payload text,
   sent_at_ms ${bigint} not null,
   refusal text,
-  unique (incarnation, name, id)
+  ${dialect === 'postgres' ? 'primary key' : 'unique'} (incarnation, name, id)
 )`,
+  `create index ${index('saga_signal_order')} on ${table('saga_signal')} (incarnation, number)`,
   `create index ${index('saga_signal_unread')} on ${table('saga_signal')} (unread_in, number) where unread_in is not null`,
   `create table ${table('saga_schedule')} (name text primary key, last_tick_ms ${bigint} not null, cron text not null, timezone text not null, saga_name text not null default '', runners text not null default '[]', run_id text, requested_at_ms ${bigint})${clustered}`,
   `create table ${table('saga_flow')} (flow_key text primary key, window_at_ms ${bigint} not null, window_ms ${bigint} not null, used integer not null)${clustered}`,

@@ -69,20 +69,22 @@ export function markRead(
 ): Promise<number> {
   const { dialect, table } = store
   const all = [...delivered, ...others]
-  const among = (
-    column: string,
-    signals: readonly Signal[],
-    field: 'number' | 'incarnation' | 'id' | 'sagaId',
-  ) =>
+  const among = (column: string, signals: readonly Signal[], field: 'number' | 'incarnation' | 'sagaId') =>
     dialect.isOneOf(
       sql.ident(column),
-      field === 'id' || field === 'sagaId' ? 'text' : 'bigint',
+      field === 'sagaId' ? 'text' : 'bigint',
       signals.map((signal) => signal[field]),
     )
-  // A restored store reuses numbers, so the ids must match too. It may also have lost that a saga is held.
+  // Numbers can repeat, so the whole key must match.
+  const isRead = dialect.isOneOf(
+    sql`(incarnation || '/' || number || '/' || name || '/' || id)`,
+    'text',
+    all.map(({ incarnation, number, name, id }) => `${incarnation}/${number}/${name}/${id}`),
+  )
+  // A restored store may have lost that a saga is held.
   const mark = (woken: readonly Signal[]) =>
     sql`update ${table('saga_signal')} as e set unread_in = null
-      where ${among('number', all, 'number')} and ${among('id', all, 'id')} and unread_in || '' in ${ownedNames(store, held)}
+      where ${among('number', all, 'number')} and ${among('incarnation', all, 'incarnation')} and ${isRead} and unread_in || '' in ${ownedNames(store, held)}
       and (${among('incarnation', woken, 'incarnation')} or (select s.incarnation = e.incarnation and s.ended_at_ms is null
         and (s.held_epoch is null or not (${among('incarnation', delivered, 'incarnation')}))
         from ${table('saga')} as s where s.id = e.saga_id) is not true)`

@@ -281,7 +281,7 @@ create table "holdfast_saga_call" (
   primary key (incarnation, position)
 ) with (fillfactor = 50);
 create table "holdfast_saga_signal" (
-  number bigint generated always as identity primary key,
+  number bigint not null default (date_part('epoch', clock_timestamp()) * 1000000)::bigint,
   saga_id text not null,
   incarnation bigint not null,
   unread_in text,
@@ -290,8 +290,9 @@ create table "holdfast_saga_signal" (
   payload text,
   sent_at_ms bigint not null,
   refusal text,
-  unique (incarnation, name, id)
+  primary key (incarnation, name, id)
 );
+create index "holdfast_saga_signal_order" on "holdfast_saga_signal" (incarnation, number);
 create index "holdfast_saga_signal_unread" on "holdfast_saga_signal" (unread_in, number) where unread_in is not null;
 create table "holdfast_saga_schedule" (name text primary key, last_tick_ms bigint not null, cron text not null, timezone text not null, saga_name text not null default '', runners text not null default '[]', run_id text, requested_at_ms bigint);
 create table "holdfast_saga_flow" (flow_key text primary key, window_at_ms bigint not null, window_ms bigint not null, used integer not null);

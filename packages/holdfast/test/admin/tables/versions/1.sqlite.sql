@@ -242,7 +242,7 @@ create table if not exists "holdfast_saga_call" (
 ) without rowid;
 --> statement-breakpoint
 create table if not exists "holdfast_saga_signal" (
-  number integer primary key autoincrement,
+  number integer primary key,
   saga_id text not null,
   incarnation integer not null,
   unread_in text,
@@ -253,6 +253,8 @@ create table if not exists "holdfast_saga_signal" (
   refusal text,
   unique (incarnation, name, id)
 );
+--> statement-breakpoint
+create index if not exists "holdfast_saga_signal_order" on "holdfast_saga_signal" (incarnation, number);
 --> statement-breakpoint
 create index if not exists "holdfast_saga_signal_unread" on "holdfast_saga_signal" (unread_in, number) where unread_in is not null;
 --> statement-breakpoint
