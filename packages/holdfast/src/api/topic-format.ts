@@ -19,6 +19,7 @@ import type { ReceivedMessage } from '../messaging/inbox/received-message.ts'
 import { EncodedPayload, type OutboundMessage } from '../messaging/outbox/message.ts'
 import { type EventRetention, retentionHeader } from '../messaging/queue/retention.ts'
 import { type Steps, wait } from '../store/transaction/steps.ts'
+import { stripFields } from './strip-fields.ts'
 
 /** The result of a topic's `encode`. A string stands for its UTF-8 bytes. */
 export interface EncodedRecord {
@@ -95,12 +96,22 @@ export class TopicFormat {
       // Encode the input, not the schema's output. The consumer applies the schema again.
       const json = withExponents(encodeJson(subject, data, maxDataBytes))
       checkSize(subject, json, maxDataBytes)
-      const key = this.#keyOf(yield* wait(checkSchema(subject, schema, JSON.parse(json), data)))
-      return { ...given, topic, key, payload: new EncodedPayload(`${head}${json}}`, order) }
+      const output = yield* wait(checkSchema(subject, schema, JSON.parse(json), data))
+      const whole = JSON.parse(json)
+      const reduced = yield* stripFields(schema, whole, output)
+      const stored = reduced === whole ? json : withExponents(JSON.stringify(reduced))
+      return {
+        ...given,
+        topic,
+        key: this.#keyOf(output),
+        payload: new EncodedPayload(`${head}${stored}}`, order),
+      }
     }
-    const key = this.#keyOf(yield* wait(checkSchema(subject, schema, data)))
+    const output = yield* wait(checkSchema(subject, schema, data))
+    const key = this.#keyOf(output)
+    const reduced = yield* stripFields(schema, data, output)
     const id = given?.id ?? randomUUID()
-    const content = contentOf(toRawRecord(yield* wait(encode({ type, data, key, id })), key), key)
+    const content = contentOf(toRawRecord(yield* wait(encode({ type, data: reduced, key, id })), key), key)
     checkSize(subject, content.payload, maxPayloadBytes)
     const headers = { ...given?.headers, ...content.headers }
     if (decode !== undefined) {

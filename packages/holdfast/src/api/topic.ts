@@ -155,6 +155,9 @@ export interface Topic<Tx, E extends Events> extends CommandTopic<E> {
    * The event travels as JSON, and the schema checks that JSON. A `Date` becomes a string, so its schema must
    * accept a string, as `z.coerce.date()` does.
    *
+   * Fields that the schema strips are neither stored nor sent, not even to a consumer that declares them. If the
+   * schema has another result without them, for example because it renames a field, all of `data` is stored.
+   *
    * @throws PAYLOAD_INVALID with the path of each invalid field, or CONFIG_INVALID. The event is not added.
    * @see Richardson, "Microservices Patterns" (2018), transactional outbox
    * @example
