@@ -25,6 +25,7 @@ StepPhase = Literal["do", "compensate", "try", "confirm", "cancel"]
 
 _FORWARD = {"do": "do", "compensate": "do", "try": "try", "confirm": "try", "cancel": "try"}
 _COMPENSATED = "!compensated"
+_ERASED = "!erased"
 _REFUSED = "!refused "
 _RESULT_LIMIT_BYTES = 1_000_000
 _REFUSAL_LIMIT_BYTES = 16_000
@@ -177,6 +178,8 @@ def _decide(call: StepCall, is_first: bool, found: Mapping[str, str | None]) -> 
     forward = found.get(_FORWARD[phase]) or "null"
     if not is_first and phase not in found:  # the row was pruned between the insert and the read
         raise store_error("SERIALIZATION_FAILURE")
+    if _ERASED in found.values():
+        raise error_of("DATA_ERASED", f"{_name_of(call)}: the step has run, and its result was erased")
     if phase in ("do", "try", "confirm"):
         if forward == _COMPENSATED or ("compensate" if phase == "do" else "cancel") in found:
             raise error_of(

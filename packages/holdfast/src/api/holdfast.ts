@@ -146,6 +146,7 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    * be used again. The first call also returns the result as it was stored: see `Stored`. Workers delete keys
    * after 7 days, or after the option `once.retentionMs`.
    *
+   * @throws DATA_ERASED if an operator has erased the stored result. `work` has not run again.
    * @throws IDEMPOTENCY_KEY_REUSED if the key was used with another `input`. `work` has not run.
    * @throws COMMIT_UNKNOWN if the reply to COMMIT was lost. Repeat the call with the same key.
    * @throws CONFIG_INVALID if it is called inside the callback of another transaction

@@ -7,7 +7,11 @@ import { decodeResult, encodeCompared, encodeResult } from '../core/validation/c
 import { canonicalJson } from '../core/validation/json.ts'
 import { type EntriesOf, lifetimeMs, resolveOptions, storedName } from '../core/validation/option-schemas.ts'
 import { storeRecordResult, writeIdempotencyRecord } from '../primitives/idempotency/record.ts'
-import { IDEMPOTENCY_RECORD_KEY_MAX, ONCE_SCOPES } from '../primitives/idempotency/record-key.ts'
+import {
+  ERASED_RESULT,
+  IDEMPOTENCY_RECORD_KEY_MAX,
+  ONCE_SCOPES,
+} from '../primitives/idempotency/record-key.ts'
 import { RECORD_RETENTION_MS } from '../primitives/idempotency/tables.ts'
 import { applicationTx, refuseNesting } from '../store/orm/application-tx.ts'
 import { sql } from '../store/sql/sql.ts'
@@ -103,6 +107,7 @@ export async function runOnce<Tx, T>(
     },
     { ...settings, application: true },
   )
+  if (stored === ERASED_RESULT) throw new HoldfastError('DATA_ERASED', { subject: 'the work of this key' })
   if (!stored.startsWith(hash)) throw new HoldfastError('IDEMPOTENCY_KEY_REUSED', undefined)
   return { result: decodeResult(stored.slice(HASH_LENGTH + 1) || null) as T, isReplay }
 }

@@ -1,6 +1,7 @@
 import type { CommandSections } from './command.ts'
 import { deadLetterCommands } from './commands/dead-letters.ts'
 import { doctorCommand } from './commands/doctor.ts'
+import { eraseCommand } from './commands/erase.ts'
 import { fenceCommands } from './commands/fences.ts'
 import { idCommands } from './commands/id.ts'
 import { lockCommands } from './commands/locks.ts'
@@ -48,6 +49,7 @@ export const commandSections: CommandSections = {
     ...fenceCommands,
     ...replicaCommands,
     routeCommand,
+    eraseCommand,
   ],
   'Serve other programs:': [serveCommand, ...idCommands],
 }

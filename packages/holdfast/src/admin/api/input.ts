@@ -158,6 +158,7 @@ const ACTION_ENTRIES: Readonly<Record<ActionName, readonly [filter: Entries, oth
     { name: signalName, payload: anything },
   ],
   'sagas.purge': [{ ...SAGAS, all }],
+  'data.erase': [{ messageKey: field, topic: field, sagaId: field, sagaKey: field, onceScope: field }],
   'locks.release': [{ name: v.optional(storedName()), holder: field, search: field, all }],
   'two-phase.recover': [{ ids, all }],
 }
@@ -175,7 +176,12 @@ export function parseRequest(call: string, given: ActionRequest): ActionRequest 
   )
   checkArguments(
     subject,
-    selective.length > 0 || 'the filter is empty; to select everything, pass { all: true }',
+    selective.length > 0 ||
+      `the filter is empty${'all' in entries ? '; to select everything, pass { all: true }' : ''}`,
+    subject !== 'data.erase' ||
+      filter.topic === undefined ||
+      filter.messageKey !== undefined ||
+      'topic needs messageKey',
     filter.all === undefined || fields.length === 1 || '{ all: true } cannot be combined with other fields',
   )
   if ('payload' in request) encodeSagaValue('the payload', request.payload)

@@ -54,6 +54,7 @@ export const ACTIONS = [
   'sagas.signal',
   'sagas.fork',
   'sagas.purge',
+  'data.erase',
   'workers.pause',
   'workers.resume',
   'consumers.remove',

@@ -60,6 +60,7 @@ class Refusal {
  * client can retry with the same key. The route itself responds with:
  * - 400 if the key is missing or malformed;
  * - 409 while the first request with this key is still running;
+ * - 410 if an operator has erased the stored response;
  * - 422 if the key was used with another method, path, query or body. JSON and forms are compared by content.
  *
  * The route is a function from `Request` to `Response`, as Next.js and Hono expect. Its second argument is
@@ -142,6 +143,7 @@ function responseTo(error: unknown): Response {
   if (isHoldfastError(error, 'IDEMPOTENCY_KEY_REUSED')) return problem(422, 'Idempotency-Key is already used')
   if (isHoldfastError(error, 'IDEMPOTENCY_KEY_IN_USE'))
     return problem(409, 'A request is outstanding for this Idempotency-Key')
+  if (isHoldfastError(error, 'DATA_ERASED')) return problem(410, 'The stored response was erased')
   throw error
 }
 

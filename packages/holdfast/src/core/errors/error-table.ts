@@ -257,6 +257,13 @@ const ownershipErrors = {
     remedy:
       'Use a new key for each operation, and repeat a key only with the same input. Over HTTP, respond with 422.',
   },
+  DATA_ERASED: {
+    outcome: 'not-applied',
+    message: ({ subject }: { readonly subject: string }) =>
+      `${subject} has already run, and its result was erased`,
+    cause: 'An operator has erased the result of an earlier call. This call has run nothing.',
+    remedy: 'Do not repeat the work under a new key.',
+  },
   IDEMPOTENCY_KEY_IN_USE: {
     outcome: 'not-applied',
     message: () => 'a request with the same idempotency key is still running',

@@ -21,3 +21,6 @@ export const IDEMPOTENCY_RECORD_KEY_MAX = { scope: 200, id: 400, phase: 160 } as
  * caller's own scope is the `phase`.
  */
 export const ONCE_SCOPES = { server: 'once', client: 'request' } as const
+
+/** Replaces a result that an operator has erased. */
+export const ERASED_RESULT = '!erased'

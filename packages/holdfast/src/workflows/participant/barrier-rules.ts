@@ -1,5 +1,6 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { decodeResult } from '../../core/validation/codec.ts'
+import { ERASED_RESULT } from '../../primitives/idempotency/record-key.ts'
 import type { OutOfOrderCode } from './errors.ts'
 import { COMPENSATED_MARK, decodeRefusal, decodeStepState } from './result-encoding.ts'
 import { describeStepCall, forwardOf, type StepCall, type StepPhase } from './step.ts'
@@ -51,6 +52,11 @@ export function decideStepCall(
   const { phase } = call
   const early = verdictFromInserts(phase, inserted)
   if (early !== undefined) return early
+  if ([...found.values()].includes(ERASED_RESULT))
+    return {
+      kind: 'refuse',
+      error: new HoldfastError('DATA_ERASED', { subject: `step "${call.step}" of saga "${call.saga}"` }),
+    }
   const own = found.get(phase)
   switch (phase) {
     case 'do':

@@ -9,7 +9,7 @@ import { refuseNesting } from '../../store/orm/application-tx.ts'
 import { callIn, wakeAfter } from '../../store/orm/call-in.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { AnyTransaction, Store, Transaction } from '../../store/store.ts'
-import type { SagaEnd, SagaState } from './journal/rows.ts'
+import { ERASED_REASON, type SagaEnd, type SagaState } from './journal/rows.ts'
 import { insertSignal, isSaga, requestCancel } from './journal/signals.ts'
 import { encodeSagaValue } from './journal/value.ts'
 import { wakeRunners } from './local-runners.ts'
@@ -142,6 +142,7 @@ export function sagaHandle<Output>(
 }
 
 function outputOrThrow<Output>(id: string, { state, output, reason }: SagaEnd): Output {
+  if (reason === ERASED_REASON) throw new HoldfastError('DATA_ERASED', { subject: `saga "${id}"` })
   if (state === 'completed') return decodeResult(output) as Output
   const error = parseError(reason ?? '')
   if (state === 'cancelled') throw new HoldfastError('SAGA_CANCELLED', { sagaId: id, reason: error.message })

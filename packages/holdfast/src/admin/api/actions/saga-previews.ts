@@ -1,6 +1,8 @@
 /** Tells an operator beforehand which sagas an action refuses, and which effects it may repeat or leave. */
+
+import { sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
-import { adviseFork, keptByFork } from '../../../workflows/saga/admin/operator-actions.ts'
+import { adviseFork, ERASED_REFUSAL, keptByFork } from '../../../workflows/saga/admin/operator-actions.ts'
 import type { StuckReason } from '../../../workflows/saga/execution/saga-run.ts'
 import { readTrees } from '../../../workflows/saga/journal/journal-tree.ts'
 import { effectsOf, type JournalTree, planRetry } from '../../../workflows/saga/journal/retry-plan.ts'
@@ -21,7 +23,14 @@ export async function previewSagas(
   const warnings: string[] = []
   for (let i = 0; i < items.length; i += JOURNALS_PER_READ) {
     const ids = items.slice(i, i + JOURNALS_PER_READ).map(([id]) => id)
-    for (const tree of await readTrees({ store, query: store.read }, ids)) {
+    const erased = await store.read<{ id: string }>(
+      sql`select id from ${store.table('saga')} where ${store.dialect.isOneOf(sql`id`, 'text', ids)} and is_erased = 1`,
+    )
+    for (const { id } of erased) refused.set(id, { id, outcome: 'skipped', reason: ERASED_REFUSAL })
+    for (const tree of await readTrees(
+      { store, query: store.read },
+      ids.filter((id) => !refused.has(id)),
+    )) {
       const { id, state } = tree
       const refusal = request.action === 'sagas.retry' && state === 'failed' && planRetry(tree).refusal
       if (refusal) refused.set(id, { id, outcome: 'skipped', reason: adviseFork(refusal) })

@@ -28,6 +28,7 @@ import { labelDeadLetters, scanDeadLetters } from '../queries/dead-letters.ts'
 import { selectHolders } from '../queries/locks.ts'
 import { isSelected, scanSagas } from '../queries/sagas.ts'
 import { readTransactions, recoverTransaction } from '../queries/two-phase.ts'
+import { erasure } from './erase.ts'
 import { resultsOf, type Targets } from './items.ts'
 import { consumersToRemove, consumersToRename, schedulesToRetire, schedulesToRun } from './life-cycles.ts'
 import { sendSignal } from './named-sagas.ts'
@@ -62,6 +63,8 @@ export function targetsOf(context: Context, request: ActionRequest, actor: strin
       return deadLetters(context, 'retry', fieldsOf(request.filter))
     case 'dead-letters.purge':
       return deadLetters(context, 'purge', fieldsOf(request.filter))
+    case 'data.erase':
+      return erasure(context.store, request.filter)
     case 'locks.release':
       return locks(context, fieldsOf(request.filter))
     case 'two-phase.recover':
@@ -143,8 +146,9 @@ function sagas(context: Context, request: SagaRequest): Targets {
     `${incarnation}${stuck_on === null ? '' : createHash('sha1').update(stuck_on).digest('base64url')}`
   const applies = allOf(
     isPurge && isDeletableSaga(store, sql`s`),
-    request.action === 'sagas.retry' && sql`(state = 'stuck' or cause is not null)`,
     request.action === 'sagas.fork' && sql`(state <> 'running' or ${IS_MISMATCHED})`,
+    request.action === 'sagas.retry' &&
+      sql`(state = 'stuck' or cause is not null${sql.raw(filter.ids ? ' or is_erased = 1' : '')})`,
   )
   async function scan(reader: BoundedReader): Promise<Scan> {
     const all = await scanSagas(reader, filter, states)

@@ -18,7 +18,23 @@ export interface ConsumerFilter {
   readonly topic?: string
 }
 
+/** Selects the data that matches any of the keys. */
+export interface EraseFilter {
+  /** Events and dead letters with this key. */
+  readonly messageKey?: string | undefined
+  /** Limits `messageKey` to one topic. Default: all topics. */
+  readonly topic?: string | undefined
+  /** This saga with its children, forks, commands and replies, and the results of its steps in this database. */
+  readonly sagaId?: string | undefined
+  /** Does the same for each saga whose option `key` or `debounce.key` has returned this. */
+  readonly sagaKey?: string | undefined
+  /** The results of `once` and `idempotent` in this scope. */
+  readonly onceScope?: string | undefined
+}
+
 export type ActionRequest =
+  /** Erases payloads, results and errors for good. Unfinished work is skipped, and named in the report. */
+  | { readonly action: 'data.erase'; readonly filter: EraseFilter }
   | {
       /** `retry` ends the pause before the next attempt. `give-up` makes the message a dead letter. */
       readonly action: 'messages.retry' | 'messages.give-up'

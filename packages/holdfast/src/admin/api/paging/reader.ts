@@ -27,8 +27,8 @@ export const ANY_PART = '%'
 export interface Context extends ResolvedAdmin {
   readonly store: Store
   /**
-   * Runs `work` in a read-only transaction with a time limit. Returns null if the tables of `part` (such as
-   * `outbox`) are not installed. With `ANY_PART`, the tables of one part are enough.
+   * Runs `work` in a read-only transaction with a time limit. Returns null if the tables are not installed.
+   * `part`, such as `outbox`, names the read in the warnings of the overview.
    */
   read<T>(part: string, work: (reader: BoundedReader) => Promise<T>): Promise<T | null>
 }

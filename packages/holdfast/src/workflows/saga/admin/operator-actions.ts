@@ -133,6 +133,8 @@ export function keptByFork(calls: readonly CallRow[], from: string | undefined):
   )
 }
 
+export const ERASED_REFUSAL = 'cannot run again, because its data was erased'
+
 export function adviseFork(refusal: string): string {
   return `cannot be retried: ${refusal}; "holdfast sagas fork" can continue it`
 }
@@ -147,6 +149,7 @@ const change = (store: Store, work: (tx: BegunTransaction) => Promise<void>): Pr
 async function lockSagaRow(tx: BegunTransaction, id: string): Promise<Found> {
   const saga = await findSagaRow(tx, id)
   if (saga === undefined) throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
+  if (saga.isErased) throw new HoldfastError('SAGA_STATE', { reason: `saga "${id}" ${ERASED_REFUSAL}` })
   return saga
 }
 

@@ -14,6 +14,7 @@ export interface Found extends SagaRow, Pick<NewSaga, 'retentionMs' | 'key'> {
   readonly reason: string | null
   readonly inputHash: string | null
   readonly hasEnded: boolean
+  readonly isErased: boolean
   readonly hasGivenUp: boolean
 }
 
@@ -123,9 +124,9 @@ export async function findSagaRow(tx: Transaction, id: string): Promise<Found | 
   const [row] = await tx.query<
     StoredSaga &
       Record<'reason' | 'input_hash' | 'saga_key', string | null> &
-      Record<'ended_at_ms' | 'cause' | 'retention_ms', unknown>
+      Record<'ended_at_ms' | 'cause' | 'retention_ms' | 'is_erased', unknown>
   >(
-    sql`select ${SAGA_COLUMNS}, reason, input_hash, ended_at_ms, cause, retention_ms, saga_key from ${table('saga')} where id = ${id}${dialect.forUpdate()}`,
+    sql`select ${SAGA_COLUMNS}, reason, input_hash, ended_at_ms, cause, retention_ms, saga_key, is_erased from ${table('saga')} where id = ${id}${dialect.forUpdate()}`,
   )
   if (row === undefined) return undefined
   return {
@@ -133,6 +134,7 @@ export async function findSagaRow(tx: Transaction, id: string): Promise<Found | 
     reason: row.reason,
     retentionMs: Number(row.retention_ms),
     key: row.saga_key,
+    isErased: Number(row.is_erased) === 1,
     inputHash: row.input_hash,
     hasEnded: row.ended_at_ms !== null,
     hasGivenUp: row.cause !== null,

@@ -4,6 +4,9 @@ import { createHash, randomInt } from 'node:crypto'
 /** Participants accept 400 characters. This limit leaves room for the suffix that `sagaIdentity` adds. */
 export const SAGA_ID_LENGTH_MAX = 380
 
+/** Replaces the `reason` of an erased saga, whatever its state. */
+export const ERASED_REASON = '{"name":"Erased","message":"an operator has erased its data"}'
+
 export const SAGA_RETENTION_MS = 30 * 86_400_000
 
 /** The number of partitions per saga definition. Each partition is held by one runner at a time. */

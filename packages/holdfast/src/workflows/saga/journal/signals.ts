@@ -77,7 +77,7 @@ export async function insertReply(
     and c.step = ${step} and c.stage < ${STAGE.compensated} and (c.caller = ${caller} or ${isCaller}))`
   return insertOrFind(
     tx,
-    sql`id = ${id} and state <> 'completed' and ((ended_at_ms is null and ${isCaller}) or ${isAwaited})`,
+    sql`id = ${id} and state <> 'completed' and is_erased = 0 and ((ended_at_ms is null and ${isCaller}) or ${isAwaited})`,
     {
       ...reply,
       name: `reply:${step}`,

@@ -17,6 +17,7 @@ const INTERRUPTED_OFTEN = 'interruptions >= 3'
  * - `cancel`: 1 if that event was a cancellation, or the saga has timed out. Both bypass limits.
  * - `held_epoch`: the lease epoch of the runner that has the saga in memory, or null.
  * - `context`: the value that the application's `context.capture` returned at the start, as JSON.
+ * - `is_erased`: 1 if the data of the saga or of a descendant was erased, so that it cannot be replayed.
  * - `kept_ms`: how long the cleanup has extended `retention_ms`, because an ancestor had not ended.
  * - `flow_key`: the `saga_key` if its definition has limits. Otherwise null.
  * - `debounce_key`: set if the definition has `debounce`. See debounce.ts, also for the index `saga_debounce`.
@@ -60,6 +61,7 @@ export const sagaTables: Ddl = ({ table, index }, { dialect, bigint, clustered, 
   input text,
   continues text,
   context text,
+  is_erased smallint not null default 0,
   events smallint not null default 0,
   begun smallint not null default 0,
   crashes integer not null default 0,

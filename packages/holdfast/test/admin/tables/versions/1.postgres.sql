@@ -212,6 +212,7 @@ create table "holdfast_saga" (
   input text,
   continues text,
   context text,
+  is_erased smallint not null default 0,
   events smallint not null default 0,
   begun smallint not null default 0,
   crashes integer not null default 0,

@@ -129,6 +129,12 @@ export const ACTION_WORDS: Record<ActionName, Words> = {
     effect: 'Deletes an ended saga and its timeline permanently.',
     isRisky: true,
   },
+  'data.erase': {
+    verb: 'Erase',
+    noun: 'item',
+    effect: 'Erases payloads, results and errors permanently.',
+    isRisky: true,
+  },
   'locks.release': {
     verb: 'Release',
     noun: 'lock',

@@ -1,0 +1,194 @@
+/** Erases sagas, and the copies of their data: in children, forks, parents, barriers, messages and the audit log. */
+import { ERASED_RESULT } from '../../../primitives/idempotency/record-key.ts'
+import { type Sql, sql } from '../../../store/sql/sql.ts'
+import type { Transaction } from '../../../store/store.ts'
+import { COMPENSATED_MARK } from '../../../workflows/participant/result-encoding.ts'
+import { ERASED_REASON, parseIdentity, sagaIdentity } from '../../../workflows/saga/journal/rows.ts'
+import { endOfChild } from '../../../workflows/saga/journal/signals.ts'
+import { MESSAGE_HEADERS } from '../../../workflows/saga/message-step.ts'
+import { isDeletableSaga } from '../../../workflows/saga/runner/retention.ts'
+import type { EraseFilter } from '../model/actions.ts'
+import type { ItemResult } from '../model.ts'
+import { eraseMessages, findMessages, refusalsOf, type StoredMessage } from './erase-messages.ts'
+import type { Item, Selected } from './items.ts'
+
+interface Found extends Record<'parent_id' | 'continues' | 'obstacle', string | null> {
+  readonly id: string
+  readonly incarnation: unknown
+  readonly parent_incarnation: unknown
+}
+
+const ITEM_PREFIX = 'saga '
+/** Replaces the incarnation if the saga itself is not in this database. */
+const ABSENT = 'absent'
+const IDS_PER_SEARCH = 200
+
+export async function selectSagas(tx: Transaction, { sagaId, sagaKey }: EraseFilter): Promise<Selected> {
+  const family = await findFamily(tx, sagaId, sagaKey)
+  const items: Item[] = []
+  const refused: ItemResult[] = []
+  const warnings: string[] = []
+  for (const { id, incarnation, obstacle, parent_id } of family.values()) {
+    if (obstacle === null) items.push([ITEM_PREFIX + id, String(incarnation)])
+    else refused.push({ id: ITEM_PREFIX + id, outcome: 'skipped', reason: obstacle })
+    if (obstacle === null && parent_id !== null && !family.has(parent_id))
+      warnings.push(
+        `${parent_id}: keeps its own data, but cannot be retried or forked without its child ${id}`,
+      )
+  }
+  const absent = sagaId === undefined || family.has(sagaId) ? [] : [sagaId]
+  const messages = await messagesOf(tx, [...family.keys(), ...absent])
+  if (
+    absent.length > 0 &&
+    messages.length + (await barriersOf(tx, absent)).length + (await auditsOf(tx, absent)).length > 0
+  ) {
+    items.push([ITEM_PREFIX + sagaId, ABSENT])
+    warnings.push(
+      `${sagaId}: is not in this database; if it has not ended, its steps here cannot be compensated`,
+    )
+  }
+  return { items, note: null, refused: [...refused, ...refusalsOf(messages)], warnings }
+}
+
+/** Finds the matching sagas, and all that got their data: descendants, forks, and the originals of forks. */
+async function findFamily(
+  tx: Transaction,
+  id: string | undefined,
+  key: string | undefined,
+): Promise<Map<string, Found>> {
+  const family = new Map<string, Found>()
+  let found = [
+    ...(id === undefined ? [] : await readSagas(tx, sql`${id} in (id, parent_id)`)),
+    ...(key === undefined ? [] : await readSagas(tx, sql`${key} in (saga_key, debounce_key)`)),
+  ]
+  while (found.length > 0) {
+    for (const saga of found) family.set(saga.id, saga)
+    const [ids, origins] = [found.map((saga) => saga.id), found.map(originOf)]
+    const originals = origins.flatMap((origin) => parseIdentity(origin)?.id ?? [])
+    const related = await readSagas(
+      tx,
+      sql`${among(tx, 'parent_id', ids)} or ${among(tx, 'continues', origins)} or ${among(tx, 'id', originals)}`,
+    )
+    found = related.filter(
+      (saga) =>
+        !family.has(saga.id) && (family.has(saga.parent_id ?? '') || origins.includes(originOf(saga))),
+    )
+  }
+  return family
+}
+
+/** Returns the ids of the items that it has erased. */
+export async function eraseSagas(tx: Transaction, items: readonly Item[]): Promise<string[]> {
+  if (items.length === 0) return []
+  const { table, dialect } = tx.store
+  const seen = new Map(items.map(([id, incarnation]) => [id.slice(ITEM_PREFIX.length), incarnation]))
+  const withAncestors = (ids: readonly string[]): Sql => sql`id in (with recursive above as (
+    select id, parent_id from ${table('saga')} where ${among(tx, 'id', ids)}
+    union select p.id, p.parent_id from above join ${table('saga')} as p on p.id = above.parent_id) select id from above)`
+  // A retry or a fork of an ancestor would need the data. It locks the ancestor's row too.
+  await tx.query(
+    sql`select 1 from ${table('saga')} where ${withAncestors([...seen.keys()])} order by id${dialect.forUpdate()}`,
+  )
+  const present = await readSagas(tx, among(tx, 'id', [...seen.keys()]))
+  const sagas = present.filter(
+    (saga) => saga.obstacle === null && String(saga.incarnation) === seen.get(saga.id),
+  )
+  const ids = [...seen.keys()].filter(
+    (id) => sagas.some((saga) => saga.id === id) || !present.some((saga) => saga.id === id),
+  )
+  if (ids.length === 0) return []
+  const isOwn = dialect.isOneOf(
+    sql`incarnation`,
+    'bigint',
+    sagas.map((saga) => Number(saga.incarnation)),
+  )
+  const audits = among(tx, 'id', await auditsOf(tx, ids))
+  const statements = [
+    sql`update ${table('saga')} set is_erased = 1 where ${withAncestors(ids)} and ended_at_ms is not null`,
+    sql`update ${table('saga')} set input = null, output = null, context = null, reason = ${ERASED_REASON} where ${among(tx, 'id', ids)} and ${isOwn}`,
+    sql`update ${table('saga_call')} set result = null, error = null where ${isOwn}`,
+    sql`update ${table('saga_signal')} set payload = null, refusal = null where ${isOwn}`,
+    ...sagas.flatMap(({ id, incarnation, parent_incarnation: parent }) =>
+      parent === null
+        ? []
+        : [
+            sql`update ${table('saga_signal')} set payload = null where incarnation = ${Number(parent)} and name = ${endOfChild(Number(incarnation))}`,
+            sql`update ${table('saga_call')} set result = null, error = null where incarnation = ${Number(parent)} and kind = 'child' and substr(${id}, length(${id}) - length(step)) = '/' || step`,
+          ],
+    ),
+    sql`update ${table('idempotency_record')} set result = ${ERASED_RESULT} where ${HAS_STEP_RESULT} and ${among(tx, 'id', await barriersOf(tx, ids))}`,
+    sql`update ${table('audit')} set sent = null, selection = null where ${audits}`,
+  ]
+  for (const statement of statements) await tx.execute(statement)
+  await eraseMessages(tx, await messagesOf(tx, ids))
+  return ids.map((id) => ITEM_PREFIX + id)
+}
+
+async function readSagas(tx: Transaction, where: Sql): Promise<Found[]> {
+  const sagas = await tx.query<Found>(
+    sql`select id, incarnation, parent_id, parent_incarnation, continues, case when ended_at_ms is null then 'is ' || state
+        when not ${isDeletableSaga(tx.store, sql`s`)} then 'belongs to an unfinished saga' end as obstacle
+      from ${tx.store.table('saga')} as s where ${where}`,
+  )
+  // A fork still uses the barrier rows and the commands of its original.
+  const forks = await tx.query<{ continues: string }>(
+    sql`select continues from ${tx.store.table('saga')} where ${among(tx, 'continues', sagas.map(originOf))} and ended_at_ms is null`,
+  )
+  const continued = new Set(forks.map(({ continues }) => continues))
+  return sagas.map((saga) =>
+    continued.has(originOf(saga)) ? { ...saga, obstacle: saga.obstacle ?? 'has an unfinished fork' } : saga,
+  )
+}
+
+/** A saga and all its retries and forks have the same origin. */
+function originOf({ id, incarnation, continues }: Found): string {
+  return continues ?? sagaIdentity(id, Number(incarnation))
+}
+
+/** Finds the commands and replies of all incarnations of these sagas. */
+async function messagesOf(tx: Transaction, ids: readonly string[]): Promise<StoredMessage[]> {
+  const found: StoredMessage[] = []
+  for (let i = 0; i < ids.length; i += IDS_PER_SEARCH) {
+    const some = ids.slice(i, i + IDS_PER_SEARCH)
+    const texts = some.map((id) => `${JSON.stringify(id).slice(0, -1)}~`)
+    const messages = await findMessages(
+      tx,
+      sql`${contains('headers', [MESSAGE_HEADERS.saga])} and ${contains('headers', texts)}`,
+    )
+    found.push(...messages.filter(({ sagaId }) => some.includes(sagaId ?? '')))
+  }
+  return found
+}
+
+const HAS_STEP_RESULT = sql`scope like 'participant/%' and result not in (${COMPENSATED_MARK}, ${ERASED_RESULT})`
+
+async function barriersOf(tx: Transaction, ids: readonly string[]): Promise<string[]> {
+  const rows = await tx.query<{ id: string }>(
+    sql`select distinct id from ${tx.store.table('idempotency_record')} where ${HAS_STEP_RESULT} and ${contains('id', ids)}`,
+  )
+  return rows.map(({ id }) => id).filter((caller) => ids.includes(parseIdentity(caller)?.id ?? caller))
+}
+
+/** Finds the entries with a signal or a result that an operator has sent to one of these sagas. */
+async function auditsOf(tx: Transaction, ids: readonly string[]): Promise<string[]> {
+  const rows = await tx.query<{ id: string; results: string; selection: string | null }>(
+    sql`select id, results, selection from ${tx.store.table('audit')} where sent is not null`,
+  )
+  const quoted = ids.map((id) => JSON.stringify(id))
+  return rows.flatMap(({ id, results, selection }) =>
+    quoted.some((saga) => results.includes(`"id":${saga}`) || selection?.includes(`[${saga},`)) ? id : [],
+  )
+}
+
+function among(tx: Transaction, column: string, values: readonly string[]): Sql {
+  return tx.store.dialect.isOneOf(sql.ident(column), 'text', values)
+}
+
+/** May match further rows, so the caller checks each one. */
+function contains(column: string, texts: readonly string[]): Sql {
+  const patterns = texts.map((text) => `%${text.replace(/[\\%]/g, '_')}%`)
+  return sql`(${sql.join(
+    patterns.map((pattern) => sql`${sql.ident(column)} like ${pattern}`),
+    ' or ',
+  )})`
+}

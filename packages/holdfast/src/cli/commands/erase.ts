@@ -1,0 +1,51 @@
+import { usageError } from '../cli-error.ts'
+import { type Command, EXIT, hasFlag, textValue } from '../command.ts'
+import { STORE_OPTIONS } from '../open-store.ts'
+import { DRY_RUN, runAs, withAdmin } from '../with-admin.ts'
+
+export const eraseCommand: Command = {
+  name: 'erase',
+  summary: "erase one person's payloads, results and errors",
+  description:
+    'Ids and keys stay, so that nothing is repeated. Unfinished work keeps its data and is listed; the command then exits with 1. Brokers and backups keep their copies.',
+  options: {
+    ...STORE_OPTIONS,
+    'message-key': { type: 'string', value: 'KEY', summary: 'the events and dead letters with this key' },
+    topic: { type: 'string', value: 'NAME', summary: 'with --message-key: only in this topic' },
+    'saga-id': { type: 'string', value: 'ID', summary: 'this saga, with its children, forks and messages' },
+    'saga-key': { type: 'string', value: 'KEY', summary: 'each saga whose option `key` returned this' },
+    'once-scope': { type: 'string', value: 'SCOPE', summary: 'the results of `once` and `idempotent`' },
+    'dry-run': DRY_RUN,
+  },
+  examples: [
+    {
+      line: 'holdfast erase --message-key order-7 --once-scope ada --dry-run',
+      does: 'list what would be erased',
+    },
+  ],
+  run(invocation) {
+    const keys = {
+      messageKey: textValue(invocation, 'message-key'),
+      sagaId: textValue(invocation, 'saga-id'),
+      sagaKey: textValue(invocation, 'saga-key'),
+      onceScope: textValue(invocation, 'once-scope'),
+    }
+    if (Object.values(keys).every((key) => key === undefined))
+      throw usageError('pass --message-key, --saga-id, --saga-key or --once-scope')
+    return withAdmin(invocation, async (admin) => {
+      const filter = { ...keys, topic: textValue(invocation, 'topic') }
+      const { ids, skipped, warnings = [] } = await runAs(invocation, admin, { action: 'data.erase', filter })
+      const dryRun = hasFlag(invocation, 'dry-run')
+      const lines = [
+        ...ids.map((id) => `${dryRun ? 'would erase' : 'erased'} ${id}`),
+        ...skipped.map(({ id, reason }) => `kept ${id}: ${reason}`),
+        ...warnings,
+      ]
+      return {
+        exitCode: skipped.length > 0 ? EXIT.problem : EXIT.ok,
+        text: lines.length > 0 ? lines : ['no stored data matches'],
+        data: { ids, skipped, warnings, dryRun },
+      }
+    })
+  },
+}

@@ -1,0 +1,161 @@
+import { defineSagaReplies, replyToSaga, sagaHandler, silentLog } from 'holdfast'
+import { createAdmin } from 'holdfast/admin'
+import { idempotent } from 'holdfast/http'
+import * as v from 'valibot'
+import { describe, expect, it, vi } from 'vitest'
+import { type FreshHoldfast, freshHoldfast } from '../../../../../test/support/fresh-holdfast.ts'
+import { storeKinds } from '../../../../../test/support/stores.ts'
+import { holdfast } from '../../cli/run.ts'
+
+const ANN = { actor: 'ann' }
+const Person = v.object({ id: v.string(), street: v.string() })
+type Person = v.InferOutput<typeof Person>
+const [ADA, BOB] = [
+  { id: 'ada', street: 'Marker Lane' },
+  { id: 'ada~b', street: 'Other Road' },
+]
+const ORDERS = { events: { placed: Person }, key: ({ id }: Person) => id }
+const ALL = { messageKey: 'ada', sagaKey: 'ada', onceScope: 'ada' }
+const ERASED = { code: 'DATA_ERASED' }
+const retry = { maxAttempts: 1 }
+const fail = ({ street }: Person) => Promise.reject(new Error(`unknown street ${street}`))
+
+describe.each(storeKinds)('erasing on %s', (kind) => {
+  /** Searches every column of every table. */
+  async function columnsWith({ query }: FreshHoldfast, { street }: Person): Promise<string[]> {
+    const tables = await query<{ name: string }>(
+      kind === 'sqlite'
+        ? "select name from sqlite_master where type = 'table'"
+        : "select 'holdfast.' || tablename as name from pg_tables where schemaname = 'holdfast'",
+    )
+    const found: string[] = []
+    for (const { name } of tables)
+      for (const [column, value] of (await query(`select * from ${name}`)).flatMap(Object.entries))
+        if (String(value).includes(street)) found.push(`${name.replace(/.*holdfast_/, '')}.${column}`)
+    return found.sort()
+  }
+
+  it('leaves no trace of one person, keeps the other, and repeats nothing', async () => {
+    await using db = await freshHoldfast(kind, { log: silentLog })
+    await using bank = await freshHoldfast(kind)
+    const { hf } = db
+    const admin = createAdmin(hf)
+    const orders = hf.topic('orders', ORDERS)
+    const commands = hf.topic('commands', { ...ORDERS, key: () => 'kitchen' })
+    const replies = defineSagaReplies(hf, 'replies')
+    const label = hf.saga('label', async (_s, person: Person) => person)
+    const checkout = hf.saga(
+      'checkout',
+      async (s, person: Person) => {
+        await s.child('label', label, person)
+        await s.transaction('pay', () => person, { on: bank.hf })
+        await s.message('cook', commands, 'placed', person, { reply: { on: replies } })
+        await s.receive('note')
+        await s.step('ship', () => fail(person), { retry })
+      },
+      { key: ({ id }) => id },
+    )
+    const mail = vi.fn((_tx: unknown, person: Person) => fail(person))
+    const cook = sagaHandler(hf, (tx, person: Person, { replyTo }) => replyToSaga(hf, tx, replyTo, person))
+    const worker = hf.worker([
+      checkout,
+      label,
+      replies,
+      orders.consumer('mail', { placed: mail }, { retry }),
+      commands.consumer('kitchen', { placed: cook }),
+    ])
+    const route = (person: Person) =>
+      idempotent(hf, { scope: () => person.id }, () => Response.json(person))(
+        new Request('http://shop.test', { method: 'POST', headers: { 'idempotency-key': 'k' } }),
+      )
+    const place = (person: Person, key = 'k') =>
+      hf.once({ scope: person.id, key }, async (tx) => {
+        await orders.publish(tx, 'placed', person, { id: person.id, headers: { street: person.street } })
+        await checkout.start(tx, person, { id: person.id })
+        return person
+      })
+    for (const person of [ADA, BOB]) {
+      await place(person)
+      await route(person)
+      await admin.run(
+        { action: 'sagas.signal', filter: { ids: [person.id] }, name: 'note', payload: person },
+        ANN,
+      )
+    }
+    await worker.drain()
+    await admin.run({ action: 'sagas.fork', filter: { ids: ['ada'] }, from: 'ship', newId: 'again' }, ANN)
+    const early = await admin.run(
+      { action: 'data.erase', filter: { sagaId: 'ada' } },
+      { ...ANN, dryRun: true },
+    )
+    expect(early.skipped.map(({ id }) => id)).toEqual(['saga ada', 'saga again'])
+    await worker.drain()
+    const [before, other] = [await columnsWith(db, ADA), await columnsWith(db, BOB)]
+    expect(new Set(before.map((column) => column.split('.')[0])).size).toBe(7)
+
+    const plan = await admin.plan(
+      { action: 'data.erase', filter: { ...ALL, sagaKey: undefined, sagaId: 'again' } },
+      ANN,
+    )
+    expect(plan.sample.toSorted()).toEqual([
+      '2 messages with the key ada',
+      '2 results of once in the scope ada',
+      'saga ada',
+      'saga ada/label',
+      'saga again',
+      'saga again/label',
+    ])
+    expect(await columnsWith(db, ADA)).toEqual(before)
+    expect(await admin.act(plan, ANN)).toMatchObject({ isDone: true, totals: { done: 6 } })
+    expect(await holdfast(['erase', '--saga-id', 'ada', '--store', bank.url])).toMatchObject({ code: 0 })
+    expect([await columnsWith(db, ADA), await columnsWith(bank, ADA)]).toEqual([[], []])
+    expect([await columnsWith(db, BOB), await columnsWith(bank, BOB)]).toEqual([
+      other,
+      ['idempotency_record.result'],
+    ])
+    expect((await admin.audit())?.items[0]).toMatchObject({ action: 'data.erase', actor: 'ann' })
+
+    await expect(place(ADA)).rejects.toMatchObject(ERASED)
+    await expect(label.get('ada/label').result()).rejects.toMatchObject(ERASED)
+    expect((await route(ADA)).status).toBe(410)
+    for (const action of ['sagas.retry', 'sagas.fork'] as const)
+      expect(await admin.run({ action, filter: { ids: ['again'] } }, ANN)).toMatchObject({
+        ids: [],
+        skipped: [{ reason: expect.stringContaining('erased') }],
+      })
+    expect(JSON.stringify(await admin.saga('again'))).toContain('erased')
+    await place(ADA, 'another key')
+    await worker.drain()
+    expect([mail.mock.calls.length, await columnsWith(bank, ADA)]).toEqual([2, []])
+  })
+
+  it('names unfinished work, which then finishes with its data', async () => {
+    await using db = await freshHoldfast(kind)
+    const { hf } = db
+    const orders = hf.topic('orders', ORDERS)
+    const seen: Person[] = []
+    const child = hf.saga('child', async (_s, person: Person) => person, { key: ({ id }) => id })
+    const parent = hf.saga('parent', async (s) => {
+      const person = await s.child('c', child, ADA)
+      await s.receive('go')
+      await s.step('use', () => void seen.push(person))
+    })
+    const worker = hf.worker([parent, child, orders.consumer('c', { placed: (_tx, one) => seen.push(one) })])
+    const handle = await parent.start(hf, undefined, { id: 'p' })
+    await worker.drain()
+    await hf.transaction((tx) => orders.publish(tx, 'placed', ADA, { id: 'queued' }))
+    await hf.worker([]).drain()
+    await hf.transaction((tx) => orders.publish(tx, 'placed', ADA, { id: 'unsent' }))
+    const erase = () => createAdmin(hf).run({ action: 'data.erase', filter: ALL }, ANN)
+    expect((await erase()).skipped.map(({ id, reason }) => `${id} ${reason}`)).toEqual([
+      'saga p/c belongs to an unfinished saga',
+      'message unsent of orders is not sent yet',
+      'message queued of orders waits for a consumer',
+    ])
+    await handle.signal('go')
+    await worker.drain()
+    expect(seen).toEqual([ADA, ADA, ADA])
+    expect(await erase()).toMatchObject({ skipped: [], warnings: [expect.stringMatching(/^p: /)] })
+    expect(await columnsWith(db, ADA)).toEqual([])
+  })
+})
