@@ -95,7 +95,11 @@ function withSchemaCheck<T>(body: Body<Transaction, T>): Body<Transaction, T> {
       (error: unknown) => isHoldfastError(error, 'SCHEMA_REVISION') && tx instanceof Scope && tx.doom(error),
     )
     const running = body(tx)
-    return Promise.allSettled([running]).then(() => checked.then(() => running))
+    return Promise.allSettled([running]).then(([call]) =>
+      call.status === 'rejected' && isHoldfastError(call.reason, 'CONFIG_INVALID')
+        ? running
+        : checked.then(() => running),
+    )
   }
 }
 

@@ -42,7 +42,7 @@ export async function checkUpgrade(store: Store, sagas: readonly AnySaga[]): Pro
   let after = ''
   for (;;) {
     const rows = await store.read<StoredSaga>(
-      sql`select ${SAGA_COLUMNS} from ${store.table('saga')} as s where ${isReplayable(store)} and id > ${after} order by id limit ${BATCH}`,
+      sql`select ${SAGA_COLUMNS} from ${store.table('saga')} as s where ${isReplayable(store)} and is_erased = 0 and id > ${after} order by id limit ${BATCH}`,
     )
     if (rows.length === 0) return { checked, problems }
     after = (rows.at(-1) as StoredSaga).id
