@@ -53,6 +53,8 @@ const ONLY_IN_FULL_RUN = [
   '**/messaging/broker/{servers-go-back,nats,nats-loses-end,rabbitmq}.fault.test.ts',
   '**/workflows/two-phase/killed-and-down.fault.test.ts',
   '**/cli/locks-engines.e2e.test.ts',
+  // A migration of a million rows.
+  '**/store/migrations/under-load.fault.test.ts',
   // Other versions of Node.
   'test/package/pack.e2e.test.ts',
   // Long random runs.
