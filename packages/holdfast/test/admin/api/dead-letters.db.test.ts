@@ -10,7 +10,7 @@ import { ANN, addDeadLetter, exactly, fillDeadLetters, finish, hideCard, run } f
 describe.each(storeKinds)('operations on dead letters on %s', (kind) => {
   const open = () => freshStore(kind)
 
-  it('group reasons that differ only in ids, show validation errors, and report missing parts', async () => {
+  it('group reasons that differ only in ids, show validation errors, and report empty parts', async () => {
     await using opened = await open()
     const operations = adminOf(opened.store)
     const issues = [
@@ -28,11 +28,11 @@ describe.each(storeKinds)('operations on dead letters on %s', (kind) => {
           { count: exactly(1) },
         ],
       },
-      outboxes: null,
-      sagas: null,
-      locks: null,
-      twoPhase: null,
-      conflicts: null,
+      outboxes: [],
+      sagas: { groups: [] },
+      locks: [],
+      twoPhase: { open: 0 },
+      conflicts: { value: 0 },
       warnings: [],
     })
     expect((await operations.deadLetter(id))?.issues).toEqual(issues)
