@@ -181,6 +181,8 @@ export class LibrarySession<Tx> implements Session {
         () => false,
         () => true,
       )
+      // SQLite would reject the library's ROLLBACK, after which Prisma 6 never frees its connection.
+      if (isGone) await this.#run('begin').catch(() => {})
     }
     if (isGone && !this.#isDecided) this.endedByCallback ??= new HoldfastError('TRANSACTION_ENDED', undefined)
   }

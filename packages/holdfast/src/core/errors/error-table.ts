@@ -170,7 +170,7 @@ const storeErrors = {
       'the callback has sent its own COMMIT or ROLLBACK, so some of its writes may have committed',
     cause: 'A callback ended its transaction with SQL that the database library hides from Holdfast.',
     remedy:
-      'Remove the statement, and check the rows before you retry. An event becomes a dead letter, and a saga stuck.',
+      'Remove the statement, and check the rows before you retry. An unfinished event becomes a dead letter, and a saga stuck.',
   },
   TRANSACTION_STATE: {
     outcome: 'not-applied',

@@ -79,6 +79,13 @@ export class Attempts {
         })
         return committed
       }
+      // If that COMMIT included the message's record, the message is finished, and no dead letter shows this.
+      if (isHoldfastError(error, 'TRANSACTION_ENDED'))
+        this.#life.log.error('a handler has ended its own transaction; check its writes', {
+          topic,
+          id: works[0]?.message.id,
+          error,
+        })
       throw error
     }
   }

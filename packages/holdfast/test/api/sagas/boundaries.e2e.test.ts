@@ -250,3 +250,18 @@ it.each(['repeated start', 'saga row', 'call row', 'child id', 'table of message
     expect([begun.length, await hf.transaction(epochs)]).toEqual([ids.length, before])
   },
 )
+
+it('waiting sagas whose rows are locked do not hide the sagas behind them', async () => {
+  const { hf } = await freshShop('postgres')
+  const job = hf.saga('job', async () => 'done')
+  for (let i = 0; i < 12; i++) await job.start(hf, undefined, { priority: 1 })
+  const last = await job.start(hf, undefined)
+  await hf.transaction(
+    async (tx) => {
+      await tx.query('select from holdfast.holdfast_saga where priority = 1 for update')
+      await hf.worker([job], { sagas: { concurrency: 4 } }).start()
+      expect(await last.result()).toBe('done')
+    },
+    { timeoutMs: HOUR },
+  )
+})

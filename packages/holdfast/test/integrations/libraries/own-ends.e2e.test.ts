@@ -63,6 +63,12 @@ it.each(setups)('$version $name on $driver refuses or notices COMMIT and ROLLBAC
     await hf.transaction((tx) => topic.publish(tx, 'work', id).then(() => job.start(tx, id, { id })))
   await hf.worker([job, topic.consumer('c', { work }, { retry })]).drain()
   expect(await on.marks()).toEqual(hidden ? ['commit', 'commit'] : [])
-  expect((await createAdmin(hf).gaveUp())?.total.value).toBe(4)
+  // On SQLite, the claim comes before the handler, so a hidden COMMIT also finishes the event.
+  expect((await createAdmin(hf).gaveUp())?.total.value).toBe(hidden && driver === 'sqlite' ? 3 : 4)
   expect(await job.get('rollback').state()).toBe(hidden ? 'stuck' : 'failed')
+  const { skipped } = await createAdmin(hf).run(
+    { action: 'sagas.retry', filter: { all: true } },
+    { actor: 'a' },
+  )
+  expect(skipped).toHaveLength(hidden ? 2 : 0)
 })

@@ -2,10 +2,15 @@
 
 import { sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
-import { adviseFork, ERASED_REFUSAL, keptByFork } from '../../../workflows/saga/admin/operator-actions.ts'
+import {
+  adviseFork,
+  ERASED_REFUSAL,
+  keptByFork,
+  refusalToRetry,
+} from '../../../workflows/saga/admin/operator-actions.ts'
 import type { StuckReason } from '../../../workflows/saga/execution/saga-run.ts'
 import { readTrees } from '../../../workflows/saga/journal/journal-tree.ts'
-import { effectsOf, type JournalTree, planRetry } from '../../../workflows/saga/journal/retry-plan.ts'
+import { effectsOf, type JournalTree } from '../../../workflows/saga/journal/retry-plan.ts'
 import { type CallRow, STAGE } from '../../../workflows/saga/journal/rows.ts'
 import type { ActionRequest, ItemResult } from '../model.ts'
 import type { Item, Selected } from './items.ts'
@@ -32,7 +37,7 @@ export async function previewSagas(
       ids.filter((id) => !refused.has(id)),
     )) {
       const { id, state } = tree
-      const refusal = request.action === 'sagas.retry' && state === 'failed' && planRetry(tree).refusal
+      const refusal = request.action === 'sagas.retry' && refusalToRetry(tree)
       if (refusal) refused.set(id, { id, outcome: 'skipped', reason: adviseFork(refusal) })
       const riskOf = risksOf(request, tree, state === 'stuck' ? JSON.parse(tree.reason ?? '{}') : {})
       for (const row of tree.calls) {

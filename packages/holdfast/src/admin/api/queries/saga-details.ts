@@ -1,9 +1,9 @@
 import { parseJsonOr } from '../../../core/validation/json.ts'
 import { sql } from '../../../store/sql/sql.ts'
+import { refusalToRetry } from '../../../workflows/saga/admin/operator-actions.ts'
 import type { CompensationCause } from '../../../workflows/saga/execution/cancellation.ts'
 import type { StuckReason } from '../../../workflows/saga/execution/saga-run.ts'
 import { readTrees } from '../../../workflows/saga/journal/journal-tree.ts'
-import { planRetry } from '../../../workflows/saga/journal/retry-plan.ts'
 import { type CallRow, parseIdentity, STAGE, sagaIdentity } from '../../../workflows/saga/journal/rows.ts'
 import { IS_APPLICATION_SIGNAL, readReceived } from '../../../workflows/saga/journal/signals.ts'
 import type { ContentOrigin, SagaAction, SagaDetailsView, SagaSummary, TimelineEntry } from '../model.ts'
@@ -61,10 +61,8 @@ async function readJournal(
   const awaitedSignals = [...waits.matchAll(/signal "(.*?)"(?:, |$)/g)].map(([, name = '']) => name)
   const error = row.reason?.startsWith('{') ? row.reason : calls.find(({ attempts }) => attempts > 0)?.error
   const [tree] =
-    summary.state === 'failed' && summary.cause !== null
-      ? await readTrees({ store: reader.store, query: reader.store.read }, [id])
-      : []
-  const isRefused = tree !== undefined && planRetry(tree).refusal !== undefined
+    summary.cause !== null ? await readTrees({ store: reader.store, query: reader.store.read }, [id]) : []
+  const isRefused = tree !== undefined && refusalToRetry(tree) !== undefined
   return {
     ...summary,
     error: error && summary.state !== 'cancelled' ? toErrorView(reader, error, summary.name) : null,

@@ -1,5 +1,6 @@
 /** Operator commands for stuck and failed sagas. Each command is one transaction. */
 
+import { parseError } from '../../../core/error-record.ts'
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type { BegunTransaction, Store } from '../../../store/store.ts'
@@ -7,6 +8,7 @@ import type { CompensationCause } from '../execution/cancellation.ts'
 import type { StuckReason } from '../execution/saga-run.ts'
 import { insertDecision, readCalls } from '../journal/call-statements.ts'
 import { type Found, findSagaRow, insertCopy, restart } from '../journal/copy-saga.ts'
+import { type JournalTree, planRetry } from '../journal/retry-plan.ts'
 import { type CallRow, NOT_REACHED, newIncarnation, type SagaRow, STAGE } from '../journal/rows.ts'
 import { encodeSagaResult } from '../journal/value.ts'
 
@@ -14,7 +16,11 @@ import { encodeSagaResult } from '../journal/value.ts'
 export function retrySaga(store: Store, id: string): Promise<void> {
   return change(store, async (tx) => {
     const saga = await lockSagaRow(tx, id)
-    if (saga.state === 'stuck') return resume(tx, saga)
+    if (saga.state === 'stuck') {
+      const refusal = refusalToResume(saga.reason)
+      if (refusal === undefined) return resume(tx, saga)
+      throw new HoldfastError('SAGA_STATE', { reason: adviseFork(refusal) })
+    }
     if (saga.state !== 'failed' || !saga.hasGivenUp)
       throw new HoldfastError('SAGA_STATE', { reason: `saga "${id}" is ${saga.state}, and has not given up` })
     const refusal = await restart(tx, saga, { id, incarnation: newIncarnation() })
@@ -134,6 +140,18 @@ export function keptByFork(calls: readonly CallRow[], from: string | undefined):
 }
 
 export const ERASED_REFUSAL = 'cannot run again, because its data was erased'
+
+/** No key protects the writes that a callback has committed by itself. */
+function refusalToResume(reason: string | null): string | undefined {
+  const { code, during } = parseError(reason ?? '')
+  return code === 'TRANSACTION_ENDED'
+    ? `${during} may have committed by itself, in which case you must skip it`
+    : undefined
+}
+
+export function refusalToRetry(tree: JournalTree & { readonly reason: string | null }): string | undefined {
+  return tree.state === 'failed' ? planRetry(tree).refusal : refusalToResume(tree.reason)
+}
 
 export function adviseFork(refusal: string): string {
   return `cannot be retried: ${refusal}; "holdfast sagas fork" can continue it`

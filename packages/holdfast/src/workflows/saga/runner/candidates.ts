@@ -20,6 +20,8 @@ export interface Search {
   readonly crashesRefused: number
   /** True if a definition has `debounce`. Other runners are spared the condition. */
   readonly hasDebounce: boolean
+  /** The ids of sagas to leave out. */
+  readonly locked: readonly string[]
 }
 
 /** Reads the heads of all urgencies of these partitions. Pass `limited` if they belong to that definition. */
@@ -82,11 +84,17 @@ export function readHeadsOfKeys(
 const KEY_HEADS_MAX = 2_000
 
 /** Returns a FROM clause with the first due sagas of each lane, under the alias `s`. */
-function headsOf(store: Store, lanes: Sql, inLane: Sql, { room, crashesRefused, hasDebounce }: Search): Sql {
+function headsOf(
+  store: Store,
+  lanes: Sql,
+  inLane: Sql,
+  { room, crashesRefused, hasDebounce, locked }: Search,
+): Sql {
   const { dialect, table } = store
   const isFirst = hasDebounce ? sql` and ${isFirstOfKey(store)}` : sql``
+  const isUnlocked = locked.length > 0 ? sql` and not (${dialect.isOneOf(sql`s.id`, 'text', locked)})` : sql``
   // The subquery hides the limit. If the planner expected fewer rows than that, it would sort the whole lane.
-  const first = sql`from ${table('saga')} as s where ${inLane} and poll_at_ms <= (select ${dialect.nowMs}) and crashes < ${crashesRefused}${isFirst}
+  const first = sql`from ${table('saga')} as s where ${inLane} and poll_at_ms <= (select ${dialect.nowMs}) and crashes < ${crashesRefused}${isFirst}${isUnlocked}
     order by poll_at_ms limit (select cast(${room} as integer))`
   return dialect.lateral
     ? sql`${lanes} as lane cross join lateral (select * ${first}) as s`

@@ -30,10 +30,7 @@ interface ClaimOptions extends Omit<Capacity, 'partitions'> {
 export function claim(store: Store, options: ClaimOptions): Promise<ClaimedSaga[]> {
   return store.transaction(
     async (tx) => {
-      const picked = await pick(tx, options)
-      if (picked.length === 0) return []
-      await failpoint('saga.picked')
-      const rows = await markHeld(tx, picked, options)
+      const { picked, rows } = await pickUnlocked(tx, options)
       if (rows.length === 0) return []
       const ids = new Set(rows.map(({ id }) => id))
       const begun = picked.filter(({ id, hasBegun, isCancelled }) => ids.has(id) && !hasBegun && !isCancelled)
@@ -55,12 +52,31 @@ export function claim(store: Store, options: ClaimOptions): Promise<ClaimedSaga[
   )
 }
 
-async function pick(tx: Transaction, options: ClaimOptions): Promise<readonly Candidate[]> {
+const PICKS_MAX = 20
+
+/** Picks again if the application has locked all picked sagas, so that they do not hide those behind them. */
+async function pickUnlocked(tx: Transaction, options: ClaimOptions) {
+  const locked: string[] = []
+  for (let picks = 1; ; picks++) {
+    const picked = await pick(tx, options, locked)
+    if (picked.length === 0) return { picked, rows: [] }
+    await failpoint('saga.picked')
+    const rows = await markHeld(tx, picked, options)
+    if (rows.length > 0 || picks === PICKS_MAX) return { picked, rows }
+    locked.push(...picked.map(({ id }) => id))
+  }
+}
+
+async function pick(
+  tx: Transaction,
+  options: ClaimOptions,
+  locked: readonly string[],
+): Promise<readonly Candidate[]> {
   const { held, known, suspects } = options
   const room = Math.max(1, options.shares.free) // the run of a schedule needs no free slot
   const capacity = { ...options, partitions: new Set(held.map(({ name }) => name)) }
   const hasDebounce = [...known.values()].some((saga) => saga.options.debounce !== undefined)
-  const search = { room, crashesRefused: crashesRefused(suspects), hasDebounce }
+  const search = { room, crashesRefused: crashesRefused(suspects), hasDebounce, locked }
   const definitionOf = (partition: string) => known.get(sagaOfPartition(partition)) as AnySaga
   const unlimited = [...capacity.partitions].filter((partition) => !definitionOf(partition).isLimited)
   const limited = [...new Set([...capacity.partitions].map(definitionOf))].filter((saga) => saga.isLimited)
