@@ -101,7 +101,7 @@ describe.each(stores)('pitfalls on $name', ({ open }) => {
     await until(async () => (await effectsOf(other, 'n')).length === 1)
     gate.resolve()
     await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_FAILED' })
-    const participant = createParticipant(other, 'saga')
+    const participant = createParticipant(other, 'saga/slow')
     const [call] = await other.query<{ id: string }>(
       "select id from holdfast_idempotency_record where phase = 'book/do'",
     )
