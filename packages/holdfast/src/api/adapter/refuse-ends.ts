@@ -29,7 +29,8 @@ export function refuseEnds(scope: OwnScope, gate: CommitGate | undefined, handle
     if (typeof original !== 'function') return []
     const isOwn = Object.hasOwn(handle, method)
     handle[method] = (...given: Foreign[]) => {
-      if (method === 'commit' || method === 'rollback') return refuse()
+      // MikroORM 6 would ignore a rejected promise, and wait for the end of the transaction.
+      if (method === 'commit' || method === 'rollback') throw refusal()
       if (endsTransaction(controlOf(given[0]?.text ?? given[0], scope.store.dialect.name))) throw refusal()
       return original.apply(handle, given)
     }
