@@ -37,6 +37,7 @@ it.for(stores)(
       await using first = await open()
       const [own, other] = [first.store, (await first.second()).store]
       for (const store of [own, other]) {
+        if (name === 'postgres') await store.execute('alter table effects add column rowid serial')
         await store.execute('create table calls (call_key text primary key)')
         await store.execute('create table tally (saga text primary key, n integer not null)')
       }
@@ -120,7 +121,7 @@ async function problemsOf(
   state: string,
   warnings: string,
 ): Promise<string[]> {
-  const select = sql`select what from effects where saga in (${idOf(program)}, ${`${idOf(program)}/fork`})`
+  const select = sql`select what from effects where saga in (${idOf(program)}, ${`${idOf(program)}/fork`}) order by rowid`
   const effects = [...(await own.read(select)), ...(await other.read(select))].map(({ what }) => what)
   return program.nodes.flatMap((node) =>
     stepsOf(node).flatMap(({ name }) => {
@@ -132,7 +133,7 @@ async function problemsOf(
         if (what === `compensate ${name}`) left = Math.max(0, left - 1)
       }
       const isNeeded = state === 'completed' && !['race', 'try', 'patch'].includes(node.kind)
-      return left > 1 || (isNeeded && left === 0) ? [`${name} has ${left} effects`] : []
+      return left > 1 || (isNeeded && left === 0) ? [`${name} has ${left} effects: ${effects}`] : []
     }),
   )
 }
