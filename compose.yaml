@@ -31,3 +31,31 @@ services:
   kafka:
     image: apache/kafka:4.1.0
     ports: ['127.0.0.1:9092:9092']
+  # `docker compose --profile citus up`, then HOLDFAST_TEST_CITUS_URL=postgres://postgres@127.0.0.1:9700/postgres.
+  # The nodes share one network, so that they and the application know each worker by the same address.
+  citus:
+    <<: &citus
+      image: citusdata/citus:13.2
+      profiles: [citus]
+      command: postgres -c wal_level=logical
+      healthcheck: { test: pg_isready -h 127.0.0.1, interval: 1s, retries: 60 }
+    environment: { POSTGRES_HOST_AUTH_METHOD: trust, PGPORT: 9700 }
+    ports: ['127.0.0.1:9700-9702:9700-9702']
+  citus-1:
+    <<: *citus
+    environment: { POSTGRES_HOST_AUTH_METHOD: trust, PGPORT: 9701 }
+    network_mode: service:citus
+  citus-2:
+    <<: *citus
+    environment: { POSTGRES_HOST_AUTH_METHOD: trust, PGPORT: 9702 }
+    network_mode: service:citus
+  citus-setup:
+    <<: *citus
+    network_mode: service:citus
+    depends_on:
+      citus: { condition: service_healthy }
+      citus-1: { condition: service_healthy }
+      citus-2: { condition: service_healthy }
+    command: >-
+      psql postgres://postgres@127.0.0.1:9700 -c "select citus_set_coordinator_host('127.0.0.1', 9700)"
+      -c "select citus_add_node('127.0.0.1', 9701)" -c "select citus_add_node('127.0.0.1', 9702)"

@@ -123,6 +123,7 @@ const further = [
     globalSetup: ['test/python/global-setup.ts', SERVERS],
   }),
   system('readme', 'test/docs/readme.test.ts', { globalSetup: [], testTimeout: 600_000 }),
+  system('citus', 'test/shards/citus.test.ts', { globalSetup: ['test/python/global-setup.ts', SERVERS] }),
   system('apps', 'test/apps/apps.test.ts', { hookTimeout: 600_000 }),
   system('demo', 'test/demo/histories.test.ts', {
     ...offline,

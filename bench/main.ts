@@ -11,6 +11,7 @@ const BENCHES: Readonly<Record<string, () => Promise<{ bench: Bench }>>> = {
   locks: () => import('./locks/bench.ts'),
   saga: () => import('./saga/bench.ts'),
   'two-phase': () => import('./two-phase/bench.ts'),
+  shards: () => import('./shards/bench.ts'),
   thrift: () => import('./thrift/bench.ts'),
   race: () => import('./race/bench.ts'),
   hunt: () => import('./hunt/bench.ts'),

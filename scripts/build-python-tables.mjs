@@ -6,14 +6,20 @@ import { root } from './tool.mjs'
 
 const built = (path) => import(pathToFileURL(join(root, 'packages/holdfast/dist', path)).href)
 const { migrations } = await built('admin/tables/index.js')
-const { preludeSql, versionSql } = await built('store/migrations/migration-sql.js')
+const { finalSql, preludeSql, versionSql } = await built('store/migrations/migration-sql.js')
+const { HAS_CITUS, placementProblemSql } = await built('store/transaction/citus-placement.js')
 const { createStore } = await built('store/create-store.js')
 const { PostgresEngine } = await built('store/postgres/postgres-engine.js')
 const { SqliteEngine } = await built('store/sqlite/sqlite-engine.js')
 
 /** `versions` has a list of statements for each schema version. Python replaces the schema's name. */
 function describe(store) {
-  return { prelude: preludeSql(store), versions: migrations.map((migration) => versionSql(store, migration)) }
+  return {
+    prelude: preludeSql(store),
+    versions: migrations.map((migration) => versionSql(store, migration)),
+    final: finalSql(store),
+    ...(store.schema && { has_citus: HAS_CITUS, placement_problem: placementProblemSql(store) }),
+  }
 }
 
 const never = () => {

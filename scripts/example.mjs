@@ -9,6 +9,7 @@ const EXAMPLES = {
     'four services that are killed as they take orders',
   ],
   bank: ['dist/examples/bank/main.js', 'lost updates on a busy account, and their remedies'],
+  shards: ['dist/examples/shards/main.js', 'one shop on two stores'],
   thriftpy: ['dist/examples/thriftpy/main.js', 'three Python services'],
   studio: ['scripts/studio/main.ts', 'the dashboard of a shop with stuck orders'],
   nestjs: ['scripts/apps/main.ts', 'an application with NestJS and Prisma', 'nestjs'],

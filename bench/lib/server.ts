@@ -13,7 +13,10 @@ export interface Server {
 /** Starts PostgreSQL with default durability (fsync, synchronous_commit and full_page_writes on). */
 export async function startServer(): Promise<Server> {
   const given = process.env.HOLDFAST_BENCH_POSTGRES_URL
-  if (given) return { url: given, stop: async () => {} }
+  return given ? { url: given, stop: async () => {} } : startOwnServer()
+}
+
+export async function startOwnServer(flags: readonly string[] = []): Promise<Server> {
   const databaseDir = await mkdtemp(join(tmpdir(), 'holdfast-bench-'))
   const port = await freePort()
   const server = new EmbeddedPostgres({
@@ -23,7 +26,7 @@ export async function startServer(): Promise<Server> {
     port,
     persistent: false,
     createPostgresUser: process.getuid?.() === 0,
-    postgresFlags: ['-c', 'max_connections=200', '-c', 'max_prepared_transactions=100'],
+    postgresFlags: ['-c', 'max_connections=200', '-c', 'max_prepared_transactions=100', ...flags],
     onLog: () => {},
     onError: () => {},
   })

@@ -9,6 +9,7 @@ import type { holdfast as onMikroOrm } from 'holdfast/mikro-orm'
 import type { holdfast as onPrisma } from 'holdfast/prisma'
 import type { createReplica, HybridClock } from 'holdfast/replica'
 import type { holdfast as onSequelize } from 'holdfast/sequelize'
+import type { Shards } from 'holdfast/shards'
 import type { TwoPhaseCoordinator } from 'holdfast/two-phase'
 import type { Race } from 'holdfast-devtools'
 import type { Pool } from 'pg'
@@ -30,6 +31,7 @@ declare global {
   const checkout: H.SagaDefinition<Tx, Order, string>, tickets: H.TopicConsumer, nightly: H.WorkDefinition
   const both: TwoPhaseCoordinator<{ shop: Hf; bank: Hf }>, bank: Hf
   const locks: Locks, lock: ExclusiveLock, clock: HybridClock, replica: ReturnType<typeof createReplica>
+  const shards: Shards<Tx, { orders: typeof orders }>
   const race: Race
 
   const Order: Schema<Order>, Charge: Schema<{ cents: number }>, Scan: Schema<{ sku: string }>

@@ -184,6 +184,15 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     callThriftStep: [must('thrift://localhost:1/step'), required(CALL, 'input')],
     serveThrift: [HF, required({ port: 0 })],
   },
+  'holdfast/shards': {
+    createShards: [
+      required({ stores: { a: hf }, storeOf: () => 'a', home: 'a' }),
+      must(() => ({ work: [] })),
+    ],
+    citusStores: [must('postgres://localhost/none'), required({ table: 't', open: () => hf })],
+    inEveryStore: [must({})],
+    inStoreOfKey: [must({})],
+  },
   'holdfast/two-phase': { createTwoPhase: [HF, must({ a: hf }), options()] },
   'holdfast/drizzle': { holdfast: LIBRARY },
   'holdfast/knex': { holdfast: LIBRARY },
@@ -309,8 +318,8 @@ describe('the list of public names', () => {
     expect(Object.fromEntries([...own, ...products])).toEqual(Object.fromEntries(await Promise.all(exported)))
   })
 
-  it('has at most 10 entry points besides those for other products, and at most 120 values', () => {
-    expect(own.length).toBeLessThanOrEqual(10)
+  it('has at most 11 entry points besides those for other products, and at most 120 values', () => {
+    expect(own.length).toBeLessThanOrEqual(11)
     expect([...own, ...products].flatMap(([, names]) => names).length).toBeLessThanOrEqual(120)
   })
 })

@@ -3,7 +3,7 @@
  * must crash and restart the server, and should neither create a system user nor log to the console.
  */
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
-import { chownSync, cpSync, existsSync, mkdirSync, openSync } from 'node:fs'
+import { chownSync, cpSync, existsSync, mkdirSync, openSync, readdirSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import pg from 'pg'
 import { type TempFolder, tempFolder } from './files.ts'
@@ -40,11 +40,12 @@ const SETTINGS = {
 
 /**
  * Starts a server with an empty data folder. The caller must stop it. To use another PostgreSQL installation,
- * pass the folder of its binaries as `bin`.
+ * pass the folder of its binaries as `bin`. `env` adds to the server's environment.
  */
 export async function startPostgres(
   settings: Readonly<Record<string, string>> = {},
   bin?: string,
+  env: Readonly<Record<string, string>> = {},
 ): Promise<PostgresServer> {
   const folder = tempFolder('postgres')
   const user = unprivilegedUser()
@@ -80,6 +81,7 @@ export async function startPostgres(
     const started = spawn(binaries.postgres, ['-D', data, '-p', String(port), ...flags], {
       ...user,
       cwd: folder.path,
+      env: { ...process.env, ...env },
       stdio: ['ignore', log, log],
     })
     server = started
@@ -119,6 +121,17 @@ export async function startPostgres(
     },
     [Symbol.asyncDispose]: stop,
   }
+}
+
+/** Returns the folder of the newest PostgreSQL from Debian. Unlike the one from npm, it has the client programs. */
+export function debianPostgres(): string {
+  const root = '/usr/lib/postgresql'
+  const bin = (existsSync(root) ? readdirSync(root) : [])
+    .sort((a, b) => Number(b) - Number(a))
+    .map((version) => join(root, version, 'bin'))
+    .find((folder) => existsSync(join(folder, 'initdb')))
+  if (bin === undefined) throw new Error("this test needs Debian's package postgresql")
+  return bin
 }
 
 type User =

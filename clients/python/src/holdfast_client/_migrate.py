@@ -9,7 +9,7 @@ from typing import Any
 
 from ._checks import check
 from ._database import DEFAULT_SCHEMA, Database
-from .errors import MissingTablesError
+from .errors import MissingTablesError, UnsupportedError
 
 _SCHEMA_MARK = "@schema@"
 SCHEMA_VERSION = 1
@@ -29,6 +29,8 @@ async def migrate(db: Database, /, *, schema: str = DEFAULT_SCHEMA) -> None:
     for statements in tables["versions"][await _read_version(db, schema) :]:
         for statement in statements:
             await db.run(statement)
+    for statement in tables["final"]:
+        await db.run(statement)
 
 
 async def begin_write(db: Database, subject: str, schema: str) -> None:
@@ -47,10 +49,19 @@ async def check_version(db: Database, schema: str) -> None:
     found = await _read_version(db, schema)
     if found < SCHEMA_VERSION:
         raise MissingTablesError(f"schema version {found} is too old; run your migrations")
+    if db.is_postgres:
+        await _check_placement(db, schema)
     if len(_checked) >= _CHECKED_MAX:
         _checked.clear()
     if key is not None:
         _checked.add(key)
+
+
+async def _check_placement(db: Database, schema: str) -> None:
+    if await db.run(f"select 1 where {definitions(True, DEFAULT_SCHEMA)['has_citus']}"):
+        [(_, problem)] = await db.run(definitions(True, schema)["placement_problem"])
+        if problem is not None:
+            raise UnsupportedError(problem)
 
 
 async def _read_version(db: Database, schema: str) -> int:

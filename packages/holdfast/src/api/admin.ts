@@ -10,7 +10,14 @@ import { checkArguments, isList } from '../core/validation/arguments.ts'
 import { resolveOptions } from '../core/validation/option-schemas.ts'
 import { checkUpgrade as checkSagas, type UpgradeReport } from '../workflows/saga/admin/check-upgrade.ts'
 import type { AnySaga } from '../workflows/saga/definition.ts'
-import { type AnyHoldfast, internalsOf, WORK, type WorkDefinition } from './internals.ts'
+import {
+  type AnyHoldfast,
+  type AnyShards,
+  internalsOf,
+  storesOf,
+  WORK,
+  type WorkDefinition,
+} from './internals.ts'
 
 /**
  * Returns what operators can read and do. The studio and the command line use the same reads and actions. Lists
@@ -31,6 +38,7 @@ export function createAdmin(hf: AnyHoldfast, options: AdminOptions = {}): Admin 
 /**
  * Returns a request handler that serves the studio in node:http, Express, Fastify or Hono. Route the GET and
  * POST requests of one path to it. The handler runs nothing in the background.
+ * Pass the result of `createShards` to show all its stores.
  *
  * @throws CONFIG_INVALID if an option is invalid or `authorize` is missing
  * @example
@@ -39,11 +47,10 @@ export function createAdmin(hf: AnyHoldfast, options: AdminOptions = {}): Admin 
  * ```
  */
 export function createStudio<Request = IncomingMessage>(
-  hf: AnyHoldfast,
+  hf: AnyHoldfast | AnyShards,
   options: StudioOptions<Request>,
 ): StudioHandler<Request> {
-  const { store } = internalsOf('createStudio', hf)
-  return studioHandler(store, resolveOptions('createStudio', StudioSchema, options))
+  return studioHandler(storesOf('createStudio', hf), resolveOptions('createStudio', StudioSchema, options))
 }
 
 /**

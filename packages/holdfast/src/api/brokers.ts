@@ -34,7 +34,7 @@ export async function brokerOf(owner: Internals, transport: Transport): Promise<
       'partitionsOf',
     )
     checkArguments('holdfast', isBroker)
-    return broker
+    return owner.wrapBroker?.(broker) ?? broker
   }
   const broker = brokers.get(transport) ?? open()
   brokers.set(transport, broker)

@@ -2,12 +2,12 @@
 
 import type { Log } from '../core/diagnostics/log.ts'
 import { checkArguments, show } from '../core/validation/arguments.ts'
-import { INTERNALS, WORK } from '../core/validation/private-keys.ts'
+import { INTERNALS, SHARDS, WORK } from '../core/validation/private-keys.ts'
 import type { Broker } from '../messaging/broker/broker.ts'
 import type { ConsumerDefinition } from '../messaging/inbox/consumer-options.ts'
 import type { Outbox } from '../messaging/outbox/outbox.ts'
 import type { Background } from '../primitives/worker/background.ts'
-import type { Store } from '../store/store.ts'
+import type { NamedStores, Store } from '../store/store.ts'
 import type { AnySaga } from '../workflows/saga/definition.ts'
 import type { Recurring } from '../workflows/saga/runner/recurring.ts'
 
@@ -23,6 +23,10 @@ export interface Transport {
 export interface Internals extends Transport {
   readonly store: Store
   readonly log: Log
+  /** Set by `createShards`: the store that has the locks. */
+  home?: Internals
+  /** Set by `createShards`, so that stores can share a broker. */
+  wrapBroker?: (broker: Broker) => Promise<Broker>
   /** The brokers that topics can name. Each has an outbox of the same name. */
   readonly brokers: ReadonlyMap<string, Transport>
   /** How long `once` remembers a key. */
@@ -58,6 +62,8 @@ export interface DefinedWork {
   readonly unsubscribed?: DefinedConsumer
   readonly saga?: AnySaga
   readonly recurring?: Recurring
+  /** Only `createShards` reads it. By default, work runs in the store that created it. */
+  readonly runsIn?: 'home' | 'every store' | 'store of key'
   /** Other background work. `create` returns it without starting it. */
   readonly part?: { readonly name: string; create(): Background }
 }
@@ -75,4 +81,15 @@ export function internalsOf(subject: string, hf: AnyHoldfast): Internals {
   const internals = (hf as Partial<AnyHoldfast> | undefined)?.[INTERNALS]
   checkArguments(subject, internals !== undefined || `expected the result of holdfast(db), got ${show(hf)}`)
   return internals as Internals
+}
+
+/** Any result of `createShards`. */
+export interface AnyShards {
+  readonly [SHARDS]: { stores: NamedStores }
+}
+
+/** @throws CONFIG_INVALID if `given` is neither a result of `holdfast(db)` nor of `createShards` */
+export function storesOf(subject: string, given: AnyHoldfast | AnyShards): Store | NamedStores {
+  const shards = (given as Partial<AnyShards> | undefined)?.[SHARDS]
+  return shards?.stores ? () => shards.stores() : internalsOf(subject, given as AnyHoldfast).store
 }

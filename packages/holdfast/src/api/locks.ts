@@ -78,7 +78,7 @@ export function createLocks(hf: AnyHoldfast, options: CreateLocksOptions = {}): 
     return new EngineLocks(engine, log, owner, queuesOf(engine))
   }
   internals.requireBackground('createLocks')
-  const { store } = internals
+  const { store } = internals.home ?? internals
   if (listen !== undefined && store.dialect.notify === undefined) {
     const reason = `the option listen of createLocks needs LISTEN/NOTIFY, which ${store.dialect.name} does not have`
     throw new HoldfastError('UNSUPPORTED', { reason })
@@ -166,7 +166,7 @@ export function defineLeader(
     return candidate
   }
   return {
-    [WORK]: { owner, part: { name: `leader ${name}`, create } },
+    [WORK]: { owner, runsIn: 'home', part: { name: `leader ${name}`, create } },
     leader: () => election.leader(),
     observe: (given) => election.observe(resolveOptions('leader.observe', ObserveSchema, given).signal),
     async handOver(given) {

@@ -140,7 +140,8 @@ export function defineSagaReplies(hf: AnyHoldfast, topic: string): WorkDefinitio
     maxPayloadBytes: 1_048_576,
   }
   return {
-    [WORK]: { owner, consumer },
+    // A reply does not say which store has its saga. The other stores ignore it.
+    [WORK]: { owner, consumer, runsIn: 'every store' },
     [INTERNALS]: {
       replyTopic: topic,
       collect: createReplyCollector(owner.store, {

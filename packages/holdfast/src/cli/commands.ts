@@ -12,6 +12,7 @@ import { routeCommand } from './commands/route.ts'
 import { sagaCommands } from './commands/sagas.ts'
 import { serveCommand } from './commands/serve.ts'
 import { statusCommand } from './commands/status.ts'
+import { storeCommands } from './commands/store-move.ts'
 import { studioCommand } from './commands/studio.ts'
 import { twoPhaseCommands } from './commands/two-phase.ts'
 import { workCommands } from './commands/work.ts'
@@ -35,7 +36,7 @@ import { workerCommand } from './commands/worker.ts'
  *    process. To try the command by hand, run `npm run holdfast -- NAME`.
  */
 export const commandSections: CommandSections = {
-  'Set up:': [migrateCommand, doctorCommand],
+  'Set up:': [migrateCommand, doctorCommand, ...storeCommands],
   'Operate:': [
     statusCommand,
     workerCommand,
@@ -67,5 +68,6 @@ export const GROUP_SUMMARIES: Readonly<Record<string, string>> = {
   fences: 'inspect and reset fencing tokens',
   replicas: 'inspect the lag and the conflicts of a replica',
   'replicas conflicts': 'inspect conflicts between concurrent writes',
+  store: 'move a store to another server',
   id: 'generate and decode ids',
 }

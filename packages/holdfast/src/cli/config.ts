@@ -1,7 +1,12 @@
 /** Loads holdfast.config.ts, whose default export is the application's worker. */
+
 import { existsSync } from 'node:fs'
 import { INTERNALS, type Internals } from '../api/internals.ts'
+import type { ShardsWorker } from '../api/shards/shards-worker.ts'
+import type { StoreSet } from '../api/shards/store-set.ts'
 import type { Worker } from '../api/worker.ts'
+import { SHARDS } from '../core/validation/private-keys.ts'
+import type { Store } from '../store/store.ts'
 import { usageError } from './cli-error.ts'
 import { type Invocation, type OptionSpec, textValue } from './command.ts'
 import { importModule } from './loader/import-module.ts'
@@ -14,8 +19,40 @@ export const CONFIG_OPTION: OptionSpec = {
 
 export interface Config {
   readonly file: string
-  readonly worker: Worker
-  readonly internals: Internals
+  readonly worker: Worker | ShardsWorker
+  /** Exactly one of these two is set. */
+  readonly internals: Internals | undefined
+  readonly shards: StoreSet | undefined
+}
+
+export interface ConfiguredStore {
+  readonly file: string
+  readonly store: Store
+  readonly shard?: { readonly name: string; readonly set: StoreSet }
+}
+
+export const NEEDS_SHARDS = '--shard needs a holdfast.config.ts that exports the worker of createShards'
+
+/** Returns the stores of the file, or the one that --shard names. */
+export async function selectedStores(
+  invocation: Invocation,
+  { file, internals, shards: set }: Config,
+  isMigrating = false,
+): Promise<ConfiguredStore[]> {
+  const wanted = textValue(invocation, 'shard')
+  if (set === undefined) {
+    if (wanted !== undefined) throw usageError(NEEDS_SHARDS)
+    return [{ file, store: (internals as Internals).store }]
+  }
+  await set.open(isMigrating)
+  const members = wanted === undefined ? set.inOrder() : [set.named('--shard', wanted)]
+  return members.map(({ name, internals: { store } }) => ({ file, store, shard: { name, set } }))
+}
+
+export async function selectedStore(invocation: Invocation, config: Config): Promise<ConfiguredStore> {
+  const stores = await selectedStores(invocation, config)
+  if (stores.length === 1) return stores[0] as ConfiguredStore
+  throw usageError(`choose a store with --shard: ${stores.map(({ shard }) => shard?.name).join(', ')}`)
 }
 
 export function findConfig(invocation: Invocation): string | undefined {
@@ -32,14 +69,15 @@ export async function withConfig<T>(file: string, use: (config: Config) => Promi
   if (existsSync('.env')) process.loadEnvFile()
   const { default: exported } = await importModule(file)
   // TypeScript that runs as CommonJS has its default export one level deeper.
-  const worker = ((exported as { default?: unknown } | undefined)?.default ?? exported) as Worker
-  const internals = worker?.[INTERNALS]
-  if (internals === undefined || typeof worker.drain !== 'function')
+  const worker = ((exported as { default?: unknown } | undefined)?.default ?? exported) as Worker &
+    ShardsWorker
+  const [internals, shards] = [worker?.[INTERNALS], worker?.[SHARDS]]
+  if ((internals ?? shards) === undefined || typeof worker.drain !== 'function')
     throw usageError(`${file} must end with: export default hf.worker([…])`)
   try {
-    return await use({ file, worker, internals })
+    return await use({ file, worker, internals, shards })
   } finally {
-    for (const close of [...internals.closers].reverse()) await close()
-    await internals.store.close()
+    for (const close of [...(internals?.closers ?? [])].reverse()) await close()
+    await (shards ?? internals.store).close()
   }
 }

@@ -13,7 +13,14 @@ import type { Store } from '../store/store.ts'
 import { requireSchema } from '../store/transaction/schema-check.ts'
 import { CliError, usageError } from './cli-error.ts'
 import { EXIT, hasFlag, type Invocation, type OptionSpec, textValue } from './command.ts'
-import { CONFIG_OPTION, type Config, findConfig, withConfig } from './config.ts'
+import {
+  CONFIG_OPTION,
+  type ConfiguredStore,
+  findConfig,
+  NEEDS_SHARDS,
+  selectedStore,
+  withConfig,
+} from './config.ts'
 import type { Io } from './io.ts'
 import { loadDriver } from './load-driver.ts'
 import { loadSqlite } from './sqlite-driver.ts'
@@ -32,6 +39,7 @@ export const STORE_OPTIONS: Readonly<Record<string, OptionSpec>> = {
     summary: 'the PostgreSQL schema of the tables; default: HOLDFAST_SCHEMA, else the only one that has them',
   },
   config: CONFIG_OPTION,
+  shard: { type: 'string', value: 'NAME', summary: 'one store of the createShards in holdfast.config.ts' },
 }
 
 type StoreAddress =
@@ -42,10 +50,10 @@ type StoreAddress =
  * A store with its file path or pool. The store of holdfast.config.ts has no pool. `label` is the address to
  * print, with the password removed.
  */
-export type OpenedStore = { readonly store: Store; readonly label: string } & (
-  | { readonly kind: 'sqlite'; readonly path: string }
-  | { readonly kind: 'postgres'; readonly pool?: PgPool }
-)
+export type OpenedStore = Omit<ConfiguredStore, 'file'> & { readonly label: string } & (
+    | { readonly kind: 'sqlite'; readonly path: string }
+    | { readonly kind: 'postgres'; readonly pool?: PgPool }
+  )
 
 /** Adds the `pg` method that only the command line needs. */
 export interface PgPool extends PgPoolLike {
@@ -66,33 +74,16 @@ const CONNECT_MS = 8_000
 export async function withStore<T>(
   invocation: Invocation,
   use: (opened: OpenedStore) => Promise<T>,
-  {
-    create = false,
-    anyVersion = false,
-    maxPool = POOL_MAX,
-    mayBeDown = false,
-    isNamed = false,
-  }: {
-    isNamed?: boolean
-    create?: boolean
-    anyVersion?: boolean
-    maxPool?: number
-    mayBeDown?: boolean
-  } = {},
+  options: StoreUse = {},
 ): Promise<T> {
-  const checked = async (opened: OpenedStore): Promise<T> => {
-    if (!isNamed && !hasFlag(invocation, 'json'))
-      invocation.io.err(terminalText([opened.label], invocation.io))
-    opened.store.schemaCheck.state = anyVersion ? 'passed' : 'due'
-    if (!anyVersion)
-      await requireSchema(opened.store).catch((error: unknown) => {
-        // Some commands work without tables, or wait for them.
-        if (!isHoldfastError(error, 'SCHEMA_REVISION') || error.details.found !== 0) throw error
-      })
-    return use(opened)
-  }
+  const { create = false, maxPool = POOL_MAX, mayBeDown = false } = options
+  const checked = (opened: OpenedStore): Promise<T> => checkStore(invocation, opened, options).then(use)
   const file = configFile(invocation)
-  if (file !== undefined) return withConfig(file, async (config) => checked(await describeDatabase(config)))
+  if (file !== undefined)
+    return withConfig(file, (config) =>
+      selectedStore(invocation, config).then(describeDatabase).then(checked),
+    )
+  if (textValue(invocation, 'shard') !== undefined) throw usageError(NEEDS_SHARDS)
   const address = storeAddress(withApplicationAddress(invocation))
   const opened =
     address.kind === 'sqlite'
@@ -106,8 +97,31 @@ export async function withStore<T>(
   }
 }
 
+export interface StoreUse {
+  readonly isNamed?: boolean
+  readonly create?: boolean
+  readonly anyVersion?: boolean
+  readonly maxPool?: number
+  readonly mayBeDown?: boolean
+}
+
+export async function checkStore(
+  invocation: Invocation,
+  opened: OpenedStore,
+  { isNamed, anyVersion }: StoreUse,
+): Promise<OpenedStore> {
+  if (!isNamed && !hasFlag(invocation, 'json')) invocation.io.err(terminalText([opened.label], invocation.io))
+  opened.store.schemaCheck.state = anyVersion ? 'passed' : 'due'
+  if (!anyVersion)
+    await requireSchema(opened.store).catch((error: unknown) => {
+      // Some commands work without tables, or wait for them.
+      if (!isHoldfastError(error, 'SCHEMA_REVISION') || error.details.found !== 0) throw error
+    })
+  return opened
+}
+
 /** Returns the config file that selects the store. --store and HOLDFAST_STORE win, and load no code. */
-function configFile(invocation: Invocation): string | undefined {
+export function configFile(invocation: Invocation): string | undefined {
   const [store, config] = [textValue(invocation, 'store'), textValue(invocation, 'config')]
   if (store !== undefined && config !== undefined)
     throw usageError('--store and --config cannot be used together')
@@ -119,9 +133,11 @@ function configFile(invocation: Invocation): string | undefined {
 }
 
 /** Asks the database for its name, so that the operator sees which database the environment has selected. */
-export async function describeDatabase({ file, internals: { store } }: Config): Promise<OpenedStore> {
+export async function describeDatabase({ file, store, shard }: ConfiguredStore): Promise<OpenedStore> {
   const { name, label } = await readDatabase(store)
-  const named = { store, label: `${label} (${file})` }
+  const named = shard
+    ? { store, shard, label: `store "${shard.name}": ${label}` }
+    : { store, label: `${label} (${file})` }
   return store.dialect.name === 'sqlite'
     ? { ...named, kind: 'sqlite', path: name }
     : { ...named, kind: 'postgres' }
@@ -163,7 +179,8 @@ export async function withUnconnectedStore<T>(invocation: Invocation, use: (stor
   if (dialect !== undefined && dialect !== 'postgres' && dialect !== 'sqlite')
     throw usageError('--dialect must be postgres or sqlite')
   const file = dialect === undefined ? configFile(invocation) : undefined
-  if (file !== undefined) return withConfig(file, async ({ internals }) => use(internals.store))
+  if (file !== undefined)
+    return withConfig(file, async (config) => use((await selectedStore(invocation, config)).store))
   const never = (): never => {
     throw new Error('this store only generates SQL and cannot connect')
   }

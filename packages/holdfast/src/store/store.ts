@@ -290,3 +290,6 @@ export interface EndOptions {
   readonly timeoutMs?: number
   readonly signal?: AbortSignal
 }
+
+/** Returns the current stores of `createShards` by name, the home store first. */
+export type NamedStores = () => Promise<ReadonlyMap<string, Store>>

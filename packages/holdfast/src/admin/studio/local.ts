@@ -6,7 +6,7 @@
 import { createHash, randomBytes } from 'node:crypto'
 import type { IncomingMessage, RequestListener } from 'node:http'
 import { consoleLog } from '../../core/diagnostics/log.ts'
-import type { Store } from '../../store/store.ts'
+import type { NamedStores, Store } from '../../store/store.ts'
 import type { ResolvedAdmin } from '../api/options.ts'
 import { toExchange } from './exchange.ts'
 import { SESSION_HEADER } from './protocol.ts'
@@ -20,11 +20,12 @@ interface LocalOptions extends ResolvedAdmin {
   readonly onToken: (token: string) => void
 }
 
-export function localStudio(store: Store, { actor, onToken, ...options }: LocalOptions) {
+export function localStudio(store: Store | NamedStores, { actor, onToken, ...options }: LocalOptions) {
   let token = newSecret()
   const sessions = new Set<string>()
   const presented = (request: IncomingMessage) => hashSecret(String(request.headers[SESSION_HEADER]))
-  const isPage = ({ method, url }: IncomingMessage) => method === 'GET' && url === '/'
+  const isPage = ({ method, url }: IncomingMessage) =>
+    method === 'GET' && /^\/(\?store=[\w-]+)?$/.test(url ?? '')
   const isAllowed = (request: IncomingMessage) => isPage(request) || sessions.has(presented(request))
   const handler = studioHandler<IncomingMessage>(store, {
     ...options,

@@ -79,6 +79,8 @@ export interface StudioReads extends Pick<Admin, (typeof READS)[number]> {
 export interface StudioAccess {
   readonly actor: string
   readonly allowed: readonly ActionName[]
+  /** The stores of `createShards`. The parameter `store` selects one, and the first is the default. */
+  readonly stores?: readonly string[]
 }
 
 /** The authentication header for `holdfast studio`. It carries the login token or the session secret. */

@@ -1,5 +1,6 @@
-import type { Store } from '../../store/store.ts'
+import type { NamedStores, Store } from '../../store/store.ts'
 import { adminOf } from '../api/admin.ts'
+import type { Admin } from '../api/model.ts'
 import { type Exchange, parseRequestJson, toExchange } from './exchange.ts'
 import { checkHost, checkJsonPost, checkOrigin } from './guards.ts'
 import type { ResolvedStudio } from './options.ts'
@@ -13,11 +14,13 @@ import { SharedReads } from './shared-reads.ts'
 export type StudioHandler<Request> = (request: Request, response?: unknown) => Promise<any>
 
 /** Returns a request handler that serves the studio. */
-export function studioHandler<Request>(store: Store, options: ResolvedStudio): StudioHandler<Request> {
+export function studioHandler<Request>(
+  given: Store | NamedStores,
+  options: ResolvedStudio,
+): StudioHandler<Request> {
   const { authorize, origins, readOnly, log, ...rest } = options
   const knownOrigins = origins.map((origin) => new URL(origin))
-  const admin = adminOf(store, rest)
-  const reads = new SharedReads(store.clock)
+  const opened = new Map<Store, { admin: Admin; reads: SharedReads }>()
 
   return async (request, response) => {
     const exchange = toExchange(request, response)
@@ -36,6 +39,16 @@ export function studioHandler<Request>(store: Store, options: ResolvedStudio): S
     return query.get('read') === 'access' ? jsonReply(200, await accessOf(request, actor)) : read(query)
   }
 
+  /** Each store has its own queue of reads, so that one that is down delays no other. */
+  async function open(name: string | null) {
+    const stores = typeof given === 'function' ? await given() : new Map([['', given]])
+    const store = name === null ? [...stores.values()][0] : stores.get(name)
+    if (store === undefined) throw new HttpRefusal(404, 'this store does not exist')
+    const parts = opened.get(store) ?? { admin: adminOf(store, rest), reads: new SharedReads(store.clock) }
+    opened.set(store, parts)
+    return parts
+  }
+
   async function actorFor(request: Request, action: StudioAction): Promise<string | undefined> {
     if (readOnly && action !== 'read') return undefined
     const decision: unknown = await authorize(request, action)
@@ -51,10 +64,15 @@ export function studioHandler<Request>(store: Store, options: ResolvedStudio): S
     const actors = await Promise.all(
       ACTIONS.map((action) => actorFor(request, action).catch(() => undefined)),
     )
-    return { actor, allowed: ACTIONS.filter((_, index) => actors[index] !== undefined) }
+    return {
+      actor,
+      allowed: ACTIONS.filter((_, index) => actors[index] !== undefined),
+      ...(typeof given === 'function' && { stores: [...(await given()).keys()] }),
+    }
   }
 
-  function read(query: URLSearchParams): Promise<StudioReply> {
+  async function read(query: URLSearchParams): Promise<StudioReply> {
+    const { admin, reads } = await open(query.get('store'))
     const name = READS.find((known) => known === query.get('read'))
     if (name === undefined) throw new HttpRefusal(404, 'the parameter "read" has an unknown value')
     const text = query.get('input')
@@ -81,6 +99,7 @@ export function studioHandler<Request>(store: Store, options: ResolvedStudio): S
         403,
         readOnly ? 'the studio is read-only' : `you do not have permission for ${action}`,
       )
+    const { admin, reads } = await open(exchange.query.get('store'))
     if (step === 'plan') return jsonReply(200, await reads.inTurn(() => admin.plan(body as never, { actor })))
     // `act` checks that the stored plan belongs to the action that was just authorized.
     return jsonReply(200, await admin.act(body as never, { actor }).finally(() => reads.clear()))

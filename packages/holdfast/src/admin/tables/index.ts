@@ -12,6 +12,7 @@ import { leaseTables } from '../../primitives/lease/tables.ts'
 import { replicaTables } from '../../replication/replica/tables.ts'
 import { auditTables } from '../../store/migrations/audit-tables.ts'
 import type { Migration } from '../../store/migrations/migration-sql.ts'
+import { placementTables } from '../../store/migrations/placement-tables.ts'
 import { sagaTables } from '../../workflows/saga/journal/tables.ts'
 import { twoPhaseTables } from '../../workflows/two-phase/tables.ts'
 
@@ -30,6 +31,7 @@ const FIRST_TABLES = [
   sagaTables,
   replicaTables,
   auditTables,
+  placementTables,
 ]
 
 export const migrations: readonly Migration[] = [

@@ -5,6 +5,7 @@ import { judgeClock, measureClock } from '../doctor/clock-difference.ts'
 import type { DoctorFinding } from '../doctor/finding.ts'
 import { note } from '../doctor/finding.ts'
 import { findFutureRows } from '../doctor/future-rows.ts'
+import { judgePlacement } from '../doctor/judge-placement.ts'
 import { judgePostgres } from '../doctor/judge-postgres.ts'
 import { judgeSchema } from '../doctor/judge-schema.ts'
 import { readPostgresFacts } from '../doctor/postgres-facts.ts'
@@ -13,7 +14,8 @@ import { judgeSagas, readSagaFacts } from '../doctor/sagas.ts'
 import { judgeSequences } from '../doctor/sequences.ts'
 import { judgeSqlite, readSqliteFacts } from '../doctor/sqlite-findings.ts'
 import { judgeUnattended } from '../doctor/unattended.ts'
-import { type OpenedStore, STORE_OPTIONS, withStore } from '../open-store.ts'
+import { withEveryStore } from '../every-store.ts'
+import { type OpenedStore, STORE_OPTIONS } from '../open-store.ts'
 import { wholeNumber } from '../whole-number.ts'
 
 /** The default lease duration of a relay. No other worker has a shorter default. */
@@ -55,7 +57,7 @@ export const doctorCommand: Command = {
 
   async run(invocation) {
     const plan = readPlan(invocation)
-    return withStore(
+    return withEveryStore(
       invocation,
       async (opened) => {
         const findings = await examine(opened, plan)
@@ -104,6 +106,7 @@ async function examine(opened: OpenedStore, plan: Plan): Promise<DoctorFinding[]
     ...clock,
     ...unattended,
     ...sagas,
+    ...(await judgePlacement(opened)),
     ...(await judgeSequences(store)),
     proxy,
     ...judgePostgres(facts, plan),

@@ -4,8 +4,9 @@ import { type MigrationProgress, migrate, pendingSteps } from '../../store/migra
 import { printMigrations } from '../../store/migrations/migration-sql.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Invocation } from '../command.ts'
+import { withEveryStore } from '../every-store.ts'
 import { findDroppedTables } from '../missing-tables.ts'
-import { STORE_OPTIONS, withStore, withUnconnectedStore } from '../open-store.ts'
+import { STORE_OPTIONS, withUnconnectedStore } from '../open-store.ts'
 import { splitLines, terminalText } from '../terminal-text.ts'
 
 export const migrateCommand: Command = {
@@ -55,7 +56,7 @@ export const migrateCommand: Command = {
     for (const name of ['dialect', 'outside-transaction'])
       if (invocation.values[name] !== undefined) throw usageError(`--${name} needs --print`)
     const dryRun = hasFlag(invocation, 'dry-run')
-    return withStore(
+    return withEveryStore(
       invocation,
       async ({ store, label }) => {
         const steps = dryRun

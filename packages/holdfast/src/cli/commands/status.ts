@@ -3,8 +3,9 @@ import { printAge } from '../../core/text/print-age.ts'
 import { parseAge } from '../age.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Invocation, textValue } from '../command.ts'
+import { withEveryStore } from '../every-store.ts'
 import { findDroppedTables } from '../missing-tables.ts'
-import { STORE_OPTIONS, withStore } from '../open-store.ts'
+import { STORE_OPTIONS } from '../open-store.ts'
 import { measureRates } from '../status/measure-rates.ts'
 import { printStatus } from '../status/print-status.ts'
 import { wholeNumber } from '../whole-number.ts'
@@ -61,7 +62,7 @@ export const statusCommand: Command = {
     if (overMs !== undefined && (overMs < 100 || overMs > 600_000)) {
       throw usageError('--rates must be from 100ms to 10m')
     }
-    return withStore(
+    return withEveryStore(
       invocation,
       async ({ store, label }) => {
         const rates = overMs === undefined ? undefined : await measureRates(store, overMs)

@@ -6,12 +6,13 @@ import { localStudio } from '../../admin/studio/local.ts'
 import type { Locks } from '../../concurrency/lock/locks.ts'
 import { messageOf } from '../../core/errors/thrown.ts'
 import { deferred } from '../../core/time/deferred.ts'
-import type { Store } from '../../store/store.ts'
+import type { NamedStores, Store } from '../../store/store.ts'
 import { actorOf } from '../actor.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Invocation, type Report, textValue } from '../command.ts'
+import { selectedStore, withConfig } from '../config.ts'
 import { withLocks } from '../locks/open-locks.ts'
-import { STORE_OPTIONS, withStore } from '../open-store.ts'
+import { checkStore, configFile, describeDatabase, STORE_OPTIONS, withStore } from '../open-store.ts'
 import { withParticipants } from '../participants.ts'
 import { terminalText } from '../terminal-text.ts'
 import { wholeNumber } from '../whole-number.ts'
@@ -54,16 +55,24 @@ export const studioCommand: Command = {
     return withParticipants(invocation, invocation.positionals, (stores) => {
       const participants = invocation.positionals.length === 0 ? undefined : stores
       return withOutsideLocks(invocation, (locks) =>
-        withStore(
-          invocation,
-          ({ store }) => serveUntilSignal(invocation, store, port, { locks, participants }),
-          {
-            maxPool: 5,
-          },
+        withStores(invocation, (stores) =>
+          serveUntilSignal(invocation, stores, port, { locks, participants }),
         ),
       )
     })
   },
+}
+
+/** Does not connect to the stores of `createShards`, because some may be down. */
+function withStores<T>(invocation: Invocation, use: (stores: Store | NamedStores) => Promise<T>): Promise<T> {
+  const file = configFile(invocation)
+  if (file === undefined) return withStore(invocation, ({ store }) => use(store), { maxPool: 5 })
+  return withConfig(file, async (config) => {
+    const { shards } = config
+    if (shards && textValue(invocation, 'shard') === undefined) return use(() => shards.stores())
+    const opened = await describeDatabase(await selectedStore(invocation, config))
+    return use((await checkStore(invocation, opened, {})).store)
+  })
 }
 
 function withOutsideLocks<T>(invocation: Invocation, use: (locks?: Locks) => Promise<T>): Promise<T> {
@@ -75,7 +84,7 @@ function withOutsideLocks<T>(invocation: Invocation, use: (locks?: Locks) => Pro
 
 async function serveUntilSignal(
   invocation: Invocation,
-  store: Store,
+  store: Store | NamedStores,
   port: number,
   options: Pick<ResolvedAdmin, 'locks' | 'participants'>,
 ): Promise<Report> {

@@ -41,7 +41,7 @@ export const workerCommand: Command = {
         return { exitCode, text: [failure ?? 'stopped'], data: { failure } }
       }
       const isDrained = await worker.drain({ timeoutMs })
-      const { label } = await describeDatabase(config)
+      const label = await labelOf(config)
       return {
         exitCode: isDrained ? EXIT.ok : EXIT.problem,
         text: [`${label}: ${isDrained ? 'drained' : 'work is still due after the time limit'}`],
@@ -64,7 +64,7 @@ async function runUntilSignal(config: Config, io: Io): Promise<string | undefine
   const announce = async (): Promise<void> => {
     const { state, parts } = worker.health()
     if (state === 'stopped') return
-    const { label } = await describeDatabase(config).catch(() => ({ label: config.file }))
+    const label = await labelOf(config).catch(() => config.file)
     io.err(terminalText([`${label}: running ${Object.keys(parts).join(', ')}`], io))
   }
   worker.start().then(announce).catch(ended.reject)
@@ -75,4 +75,8 @@ async function runUntilSignal(config: Config, io: Io): Promise<string | undefine
     for (const name of SIGNALS) process.off(name, onSignal)
     clearInterval(watch)
   }
+}
+
+async function labelOf({ file, internals }: Config): Promise<string> {
+  return internals ? (await describeDatabase({ file, store: internals.store })).label : file
 }

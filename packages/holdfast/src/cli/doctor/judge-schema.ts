@@ -22,12 +22,15 @@ export async function judgeSchema(store: Store): Promise<DoctorFinding[]> {
   ]
 }
 
-function judgeVersion({ found, needed, state }: SchemaVersion): DoctorFinding {
+function judgeVersion({ found, needed, state, problem: reason = '' }: SchemaVersion): DoctorFinding {
   const check = 'schema'
   const seen = `schema version ${found} of ${needed}`
   switch (state) {
     case 'current':
       return ok(check, seen)
+    case 'distributed':
+    case 'unanchored':
+      return problem(check, 'the tables are not safe on Citus', reason)
     case 'missing':
       return problem(check, "Holdfast's tables are missing", 'run "holdfast migrate", and check --schema')
     case 'older':

@@ -48,6 +48,14 @@ const generalErrors = {
     remedy: 'Use the alternative that the message suggests.',
     permanent: true,
   },
+  SHARD_MISMATCH: {
+    outcome: 'not-applied',
+    message: (d: { readonly subject: string; readonly recorded: string; readonly given: string }) =>
+      `${d.subject} is recorded as "${d.recorded}", but this process has "${d.given}"`,
+    cause: 'The stores, `storeOf` or `home` of `createShards` differ from those that were used before.',
+    remedy: 'Restore the former map, and check the address of each store. A key cannot change its store.',
+    permanent: true,
+  },
   PAYLOAD_INVALID: {
     outcome: 'not-applied',
     message: (d: { readonly subject: string; readonly issues: readonly PayloadIssue[] }) =>

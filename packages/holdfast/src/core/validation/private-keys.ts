@@ -2,3 +2,4 @@
 // bundled application can have different copies of this module.
 export const INTERNALS: unique symbol = Symbol.for('holdfast.internals')
 export const WORK: unique symbol = Symbol.for('holdfast.work')
+export const SHARDS: unique symbol = Symbol.for('holdfast.shards')

@@ -1,8 +1,9 @@
 import * as v from 'valibot'
-import { type AnyHoldfast, INTERNALS } from '../../api/internals.ts'
+import { type AnyHoldfast, type AnyShards, INTERNALS, storesOf } from '../../api/internals.ts'
 import { checkArguments, hasMethods } from '../../core/validation/arguments.ts'
 import { resolveOptions, valueThat } from '../../core/validation/option-schemas.ts'
-import { type MetricsOptions, MetricsSchema, StoreGauges } from '../prometheus/store-gauges.ts'
+import { SHARDS } from '../../core/validation/private-keys.ts'
+import { gaugesOf, type MetricsOptions, MetricsSchema } from '../prometheus/store-gauges.ts'
 import type { Api } from './conventions.ts'
 import { recordMetrics, reportGauges } from './meters.ts'
 import { recordSpans } from './spans.ts'
@@ -21,7 +22,7 @@ export interface InstrumentOptions extends MetricsOptions {
    * If set, reports the gauges of this database, such as backlog and lag. The other options apply to the
    * gauges. Default: no gauges.
    */
-  readonly holdfast?: AnyHoldfast | undefined
+  readonly holdfast?: AnyHoldfast | AnyShards | undefined
 }
 
 export interface Instrumentation extends Disposable {
@@ -31,7 +32,12 @@ export interface Instrumentation extends Disposable {
 
 const Options = v.object({
   ...MetricsSchema.entries,
-  holdfast: v.optional(valueThat<AnyHoldfast>('the result of holdfast(db)', (hf) => INTERNALS in Object(hf))),
+  holdfast: v.optional(
+    valueThat<AnyHoldfast>(
+      'the result of holdfast(db)',
+      (hf) => INTERNALS in Object(hf) || SHARDS in Object(hf),
+    ),
+  ),
 })
 
 /**
@@ -55,7 +61,7 @@ export function instrument(api: OpenTelemetryApiLike, options: InstrumentOptions
   const onError = (error: unknown): void => otel.diag.error('holdfast could not record a call', error)
   const stops = [recordSpans(otel, onError), recordMetrics(otel, onError)]
   if (holdfast !== undefined)
-    stops.push(reportGauges(otel, new StoreGauges(holdfast[INTERNALS].store, limits)))
+    stops.push(reportGauges(otel, gaugesOf(storesOf('instrument', holdfast), limits)))
   const close = (): void => {
     for (const stop of stops) stop()
   }

@@ -2,7 +2,7 @@ import type { BatchObservableResult } from '@opentelemetry/api'
 import { type Observers, observe } from '../observe.ts'
 import { DURATION_BUCKETS, latenciesOf, lockOutcomeOf, WAIT_BUCKETS } from '../prometheus/measures.ts'
 import { GAUGES, type Gauge } from '../prometheus/sources.ts'
-import type { StoreGauges } from '../prometheus/store-gauges.ts'
+import type { Gauges } from '../prometheus/store-gauges.ts'
 import { type Api, errorType, messaging, processing, sendOutcome } from './conventions.ts'
 
 /** Records counters and histograms for traced calls. Returns a function that unsubscribes. */
@@ -48,7 +48,7 @@ export function recordMetrics(api: Api, onError: (error: unknown) => void): () =
 }
 
 /** Reads the gauges whenever the SDK collects metrics. Returns a function that unsubscribes. */
-export function reportGauges(api: Api, gauges: StoreGauges): () => void {
+export function reportGauges(api: Api, gauges: Gauges): () => void {
   const meter = api.metrics.getMeter('holdfast')
   const instruments = new Map(
     Object.values<Gauge>(GAUGES).map((gauge) => [

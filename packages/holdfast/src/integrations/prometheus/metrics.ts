@@ -1,10 +1,10 @@
-import { type AnyHoldfast, internalsOf } from '../../api/internals.ts'
+import { type AnyHoldfast, type AnyShards, storesOf } from '../../api/internals.ts'
 import { resolveOptions } from '../../core/validation/option-schemas.ts'
 import { type Observers, observe } from '../observe.ts'
 import { DURATION_BUCKETS, latenciesOf, lockOutcomeOf, WAIT_BUCKETS } from './measures.ts'
 import { printFamily, Registry } from './prometheus.ts'
 import { GAUGES, type Gauge } from './sources.ts'
-import { type MetricsOptions, MetricsSchema, StoreGauges } from './store-gauges.ts'
+import { gaugesOf, type MetricsOptions, MetricsSchema } from './store-gauges.ts'
 
 export type { MetricsOptions }
 
@@ -20,6 +20,7 @@ export interface Metrics extends Disposable {
 /**
  * Starts collecting metrics, and returns a function that renders them. Counters and histograms cover the
  * whole process. Gauges, such as the backlog, are read from the database of `hf` when you render.
+ * With the result of `createShards`, they cover all stores, and have the label `store`.
  *
  * @throws CONFIG_INVALID
  * @example
@@ -28,10 +29,10 @@ export interface Metrics extends Disposable {
  * app.get('/metrics', async (_, response) => response.type(metrics.contentType).send(await metrics()))
  * ```
  */
-export function createMetrics(hf: AnyHoldfast, given?: MetricsOptions): Metrics {
-  const { store } = internalsOf('createMetrics', hf)
+export function createMetrics(hf: AnyHoldfast | AnyShards, given?: MetricsOptions): Metrics {
+  const stores = storesOf('createMetrics', hf)
   const options = resolveOptions('createMetrics', MetricsSchema, given)
-  const gauges = new StoreGauges(store, options)
+  const gauges = gaugesOf(stores, options)
   const registry = new Registry(options.maxSeries)
   const close = observe(countInto(registry), (error) =>
     options.log.warn('could not record a metric', { error }),

@@ -6,7 +6,7 @@ import { orAbort } from '../../core/time/abort.ts'
 import { after } from '../../core/time/timer.ts'
 import { count, durationMs, type EntriesOf, log } from '../../core/validation/option-schemas.ts'
 import { FailureLogLimiter } from '../../primitives/worker/failure-log-limiter.ts'
-import type { BegunTransaction, Store } from '../../store/store.ts'
+import type { BegunTransaction, NamedStores, Store } from '../../store/store.ts'
 import { type Labels, SeriesSet } from './series.ts'
 import { type Amount, GAUGES, type Gauge, SOURCES, type Source } from './sources.ts'
 
@@ -39,8 +39,30 @@ export interface Sample {
 
 type Counted = Awaited<ReturnType<Source['read']>>
 
+export interface Gauges {
+  read(): Promise<readonly Sample[]>
+}
+
+/** The gauges of `createShards` have the label `store`. */
+export function gaugesOf(given: Store | NamedStores, options: v.InferOutput<typeof MetricsSchema>): Gauges {
+  if (typeof given !== 'function') return new StoreGauges(given, options)
+  const all = new Map<string, StoreGauges>()
+  const readOne = async ([name, store]: [string, Store]): Promise<Sample[]> => {
+    const gauges = all.get(name) ?? new StoreGauges(store, options)
+    all.set(name, gauges)
+    return (await gauges.read()).map((sample) => ({ ...sample, labels: { store: name, ...sample.labels } }))
+  }
+  return {
+    read: () =>
+      orAbort(given(), AbortSignal.timeout(Math.ceil(options.timeoutMs))).then(
+        async (stores) => (await Promise.all([...stores].map(readOne))).flat(),
+        () => [{ gauge: GAUGES.up, labels: {}, value: 0 }],
+      ),
+  }
+}
+
 /** Reads the gauges of a store. Uses at most one connection at a time. */
-export class StoreGauges {
+class StoreGauges {
   readonly #store: Store
   readonly #options: v.InferOutput<typeof MetricsSchema>
   readonly #logLimiter = new FailureLogLimiter()

@@ -49,7 +49,7 @@ export function backgroundGroup<Name extends string>(
 }
 
 export function healthOfParts<Name extends string>(
-  entries: readonly (readonly [Name, Background])[],
+  entries: readonly (readonly [Name, Pick<Background, 'health'>])[],
 ): GroupHealth<Name> {
   const healths = entries.map(([name, part]) => [name, part.health()] as const)
   const state = WORST_FIRST.find((state) =>

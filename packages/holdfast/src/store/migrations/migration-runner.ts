@@ -11,6 +11,7 @@ import { runTransaction } from '../transaction/run-transaction.ts'
 import { findSchemaVersion, readSchemaVersion, schemaError } from '../transaction/schema-check.ts'
 import { runSteps } from '../transaction/steps.ts'
 import {
+  finalSql,
   LOCK_WAIT_MS,
   type Migration,
   type OutsideStep,
@@ -92,12 +93,18 @@ export async function migrate(
  */
 export async function pendingSteps(store: Store, migrations: readonly Migration[]): Promise<PendingStep[]> {
   const stored = await findSchemaVersion(store, migrations.length)
-  if (stored.state === 'unreadable') throw schemaError(stored)
+  if (stored.state === 'unreadable' || stored.state === 'distributed') throw schemaError(stored)
   if (stored.state === 'newer') return []
   const steps: PendingStep[] = migrations.slice(stored.found).map((migration) => ({
     name: `version ${migration.version}`,
     run: () => store.transaction((tx) => applyVersion(tx, migration), OPTIONS),
   }))
+  const anchor = async (tx: Transaction): Promise<boolean> => {
+    for (const statement of [preludeSql(store), ...finalSql(store)]) await tx.execute(statement)
+    return true
+  }
+  if (stored.state === 'unanchored')
+    steps.push({ name: 'triggers for Citus', run: () => store.transaction(anchor, OPTIONS) })
   for (const step of outsideSteps(store, migrations))
     if (!(await isDone(store, step)))
       steps.push({ name: step.name, run: () => runOutside(store, step, stored.state === 'missing') })
@@ -115,7 +122,7 @@ async function applyVersion(tx: Transaction, migration: Migration): Promise<bool
     await tx.query(sql`select set_config(name, '0', true) from ${SERVER_LIMITS}`)
   await tx.execute(preludeSql(store))
   if ((await runSteps(readSchemaVersion(tx))).found >= migration.version) return false
-  for (const statement of versionSql(store, migration)) await tx.execute(statement)
+  for (const statement of [...versionSql(store, migration), ...finalSql(store)]) await tx.execute(statement)
   return true
 }
 

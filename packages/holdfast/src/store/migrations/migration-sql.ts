@@ -4,9 +4,11 @@
  * On PostgreSQL, each version is one DO block that first reads the stored version. The block is therefore atomic
  * in any migration tool, and does nothing if it runs again.
  */
+import { literal } from '../sql/literal.ts'
 import type { Store } from '../store.ts'
+import { anchorSql, withCitusSettings } from './citus-sql.ts'
 import { buildDdl, type Ddl, type MigrationNames, namesOf, quoteBody } from './ddl.ts'
-import { createSchema, literal, revokeDefaultGrants } from './private-schema.ts'
+import { createSchema, revokeDefaultGrants } from './private-schema.ts'
 
 /**
  * The change to one schema version. Versions count from 1 and are never edited once released.
@@ -68,7 +70,9 @@ export function concurrentIndex(
 /** Creates the schema and the table of the version. Other migrations then wait until this transaction ends. */
 export function preludeSql(store: Store): string {
   const create = `create table if not exists ${namesOf(store).table('schema')} (id integer primary key, version integer not null, readable_from integer not null)`
-  return store.dialect.name === 'sqlite' ? create : block([SERIALIZE, ...createSchema(store), create])
+  return store.dialect.name === 'sqlite'
+    ? create
+    : block([SERIALIZE, withCitusSettings([...createSchema(store), create])])
 }
 
 /** Returns the statements of one version's transaction. */
@@ -93,13 +97,20 @@ export function versionSql(
     `if exists (select from ${names.table('schema')} where version >= ${version}) then return; end if`,
     'began := clock_timestamp()',
     // Nobody can wait for the tables of the first version.
-    ...(version === 1
-      ? [limitWait, ...changes, ...revokeDefaultGrants(store)]
-      : changes.flatMap((change) => [limitWait, change])),
+    withCitusSettings(
+      version === 1
+        ? [limitWait, ...changes, ...revokeDefaultGrants(store)]
+        : changes.flatMap((change) => [limitWait, change]),
+    ),
     record,
     "perform set_config('lock_timeout', former_timeout, true)",
   ]
   return [block(body, "declare began timestamptz; former_timeout text := current_setting('lock_timeout');\n")]
+}
+
+/** Returns the statements that follow the last version, also if the tables were up to date. */
+export function finalSql(store: Store): string[] {
+  return store.dialect.name === 'sqlite' ? [] : [anchorSql(store, LOCK_WAIT_MS)]
 }
 
 export function outsideSteps(store: Store, migrations: readonly Migration[]): OutsideStep[] {
@@ -111,7 +122,11 @@ export function outsideSteps(store: Store, migrations: readonly Migration[]): Ou
 export function printMigrations(store: Store, migrations: readonly Migration[], isOutside = false): string {
   const statements = isOutside
     ? outsideSteps(store, migrations).flatMap((step) => step.statements)
-    : [preludeSql(store), ...migrations.flatMap((migration) => versionSql(store, migration))]
+    : [
+        preludeSql(store),
+        ...migrations.flatMap((migration) => versionSql(store, migration)),
+        ...finalSql(store),
+      ]
   // drizzle-kit splits a file at this comment. BEGIN and COMMIT would end the transaction of the tool.
   return statements.map((statement) => `${statement};\n`).join('--> statement-breakpoint\n')
 }

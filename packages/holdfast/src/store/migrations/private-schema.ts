@@ -5,6 +5,7 @@
  * use it for anonymous visitors. The first migration therefore revokes these grants. Later migrations leave
  * all grants alone, because the team may have made them on purpose.
  */
+import { literal } from '../sql/literal.ts'
 import type { Store } from '../store.ts'
 
 /** The schema of Holdfast's tables on PostgreSQL, unless the application names another one. */
@@ -45,10 +46,4 @@ begin
   end loop;
 end $holdfast$`,
   ]
-}
-
-/** Escapes `$` too, so that a name cannot end the surrounding block. */
-export function literal(text: string): string {
-  const quoted = text.replaceAll("'", "''")
-  return /[\\$]/.test(text) ? `E'${quoted.replaceAll('\\', '\\\\').replaceAll('$', '\\x24')}'` : `'${quoted}'`
 }

@@ -57,6 +57,7 @@ const TABLE: Readonly<Record<string, ErrorFactory>> = {
   '57P01': unavailable('is shutting down, or an administrator ended the connection'),
   '57P02': unavailable('crashed and is restarting'),
   '57P03': unavailable('is starting up and does not accept connections yet'),
+  '57H01': unavailable('has a store that is sealed for a move; use the address of its copy'), // migrations/seal.ts
   '57P05': unavailable('ended the connection: idle for too long'),
   '53300': unavailable('has no free connections; lower the size of the pools, or raise max_connections'),
   '53100': unavailable('ran out of disk space'),

@@ -93,7 +93,8 @@ async function checkSchemaFirst(
     await runOnce(context, async (tx) => runSteps(checkSchemaVersion(tx)), options)
   } catch (error) {
     // The role of such a transaction may also lack the right to read the version.
-    const isRefused = isHoldfastError(error, 'SCHEMA_REVISION') || isHoldfastError(error, 'STATEMENT_FAILED')
+    const isRefused =
+      isHoldfastError(error) && ['SCHEMA_REVISION', 'UNSUPPORTED', 'STATEMENT_FAILED'].includes(error.code)
     if (!mayLackTables || !isRefused) throw error
     context.store.schemaCheck.state = 'failed'
   }

@@ -1,14 +1,16 @@
 /**
- * The one check of the schema version. A store passes it before its first write:
+ * The one check of the schema version, and of the tables' place in Citus. A store passes it before its first write:
  *
  * - run-transaction.ts checks before it opens a transaction that may write.
  * - orm/call-in.ts checks in a transaction that is already open, because a second connection may not be free.
  *
  * A running worker checks again every minute, so that it notices an incompatible migration.
  */
+
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { sql } from '../sql/sql.ts'
 import type { Store, Transaction, TransactionOptions } from '../store.ts'
+import { HAS_CITUS, placementProblemSql } from './citus-placement.ts'
 import { execute, query, runSteps, type Steps } from './steps.ts'
 
 /** The version that this code needs. `admin/tables` has its migrations. */
@@ -18,7 +20,9 @@ export interface SchemaVersion {
   /** The version in the database, or 0 if the tables were never installed. */
   readonly found: number
   readonly needed: number
-  readonly state: 'current' | 'missing' | 'older' | 'newer' | 'unreadable'
+  readonly state: 'current' | 'missing' | 'older' | 'newer' | 'unreadable' | 'distributed' | 'unanchored'
+  /** Describes the last two states, which only Citus causes. */
+  readonly problem?: string
 }
 
 /** @throws SCHEMA_REVISION if the tables are missing, too old, or too new for this code */
@@ -31,7 +35,8 @@ export function* checkSchemaVersion(tx: Transaction): Steps<void> {
     if (stored.state !== 'current' && stored.state !== 'newer') throw schemaError(stored)
     schemaCheck.state = 'passed'
   } catch (error) {
-    if (isHoldfastError(error, 'SCHEMA_REVISION')) schemaCheck.state = 'failed'
+    if (isHoldfastError(error, 'SCHEMA_REVISION') || isHoldfastError(error, 'UNSUPPORTED'))
+      schemaCheck.state = 'failed'
     throw error
   }
 }
@@ -46,9 +51,22 @@ export function requireSchema(
 
 /** Every release reads these two columns, so they must never change. */
 export function* readSchemaVersion(tx: Transaction, needed = SCHEMA_VERSION): Steps<SchemaVersion> {
-  const [row] = yield* query(tx, sql`select version, readable_from from ${tx.store.table('schema')}`)
+  const hasCitus = sql.raw(tx.store.dialect.name === 'postgres' ? HAS_CITUS : 'null')
+  const [row] = yield* query(
+    tx,
+    sql`select version, readable_from, ${hasCitus} as has_citus from ${tx.store.table('schema')}`,
+  )
   const found = Number(row?.version ?? 0)
-  return { found, needed, state: stateOf(found, needed, Number(row?.readable_from ?? 0)) }
+  const state = stateOf(found, needed, Number(row?.readable_from ?? 0))
+  const [place] =
+    row?.has_citus && state !== 'unreadable' ? yield* query(tx, sql.raw(placementProblemSql(tx.store))) : []
+  if (!place?.problem) return { found, needed, state }
+  return {
+    found,
+    needed,
+    state: place.is_distributed ? 'distributed' : 'unanchored',
+    problem: String(place.problem),
+  }
 }
 
 /** Reads the version, also of a database that was never migrated. */
@@ -61,7 +79,8 @@ export function findSchemaVersion(store: Store, needed = SCHEMA_VERSION): Promis
     })
 }
 
-export function schemaError({ found, needed }: SchemaVersion): HoldfastError {
+export function schemaError({ found, needed, problem }: SchemaVersion): HoldfastError {
+  if (problem !== undefined) return new HoldfastError('UNSUPPORTED', { reason: problem })
   return new HoldfastError('SCHEMA_REVISION', { found, needed })
 }
 

@@ -11,6 +11,9 @@ export type ApiResult<T> = { readonly value: T; readonly failure?: never } | { r
 
 const TIMEOUT_MS = { GET: 15_000, POST: 120_000 }
 
+/** The store of `createShards` that this page shows, unless it is the first. */
+export const selectedStore = (): string | null => new URLSearchParams(location.search).get('store')
+
 /** Sends a request to the page's own URL: a POST if there is a body, otherwise a GET. Never rejects. */
 export async function call<T>(
   query: Record<string, string>,
@@ -18,8 +21,10 @@ export async function call<T>(
   secret = loadPreference('session'),
 ): Promise<ApiResult<T>> {
   const method = body === undefined ? 'GET' : 'POST'
+  const store = selectedStore()
+  const search = new URLSearchParams({ ...(store !== null && { store }), ...query })
   try {
-    const response = await fetch(`${location.origin}${location.pathname}?${new URLSearchParams(query)}`, {
+    const response = await fetch(`${location.origin}${location.pathname}?${search}`, {
       method,
       headers: {
         ...(body && { 'content-type': 'application/json' }),

@@ -2,7 +2,7 @@ import { useLayoutEffect } from 'preact/hooks'
 import type { Count, Now } from '../../api/model.ts'
 import { hasCappedCount, LARGE_FRESH_MS } from '../protocol.ts'
 import { Actions } from './actions/actions.tsx'
-import { isDenied } from './api.ts'
+import { isDenied, selectedStore } from './api.ts'
 import { statsOf } from './figures.ts'
 import { amount } from './format.ts'
 import { Keyboard } from './keyboard.tsx'
@@ -23,6 +23,7 @@ import { ConflictScreen, ReplicasScreen } from './views/replicas.tsx'
 import { SagaScreen } from './views/saga.tsx'
 import { SagasScreen } from './views/sagas.tsx'
 import { SearchScreen } from './views/search.tsx'
+import { StoresPanel } from './views/stores.tsx'
 import { TwoPhaseScreen } from './views/two-phase.tsx'
 import { WorkersScreen } from './views/workers.tsx'
 
@@ -31,6 +32,8 @@ export function App() {
   const access = useRead('access', undefined, 60_000)
   const now = useRead('now')
   const database = now.value?.database
+  const stores = access.value?.stores
+  const label = stores ? `Store ${selectedStore() ?? stores[0]}: ${database?.label ?? ''}` : database?.label
   const { view, params } = route
   useLayoutEffect(() => {
     document.title = `${SECTIONS.find((section) => section.view === view)?.title ?? 'Search'} · ${database?.name ?? 'Holdfast'}`
@@ -42,7 +45,7 @@ export function App() {
 
   if (isDenied(now.failure)) return <NoPermission />
   return (
-    <Actions allowed={access.value?.allowed ?? []} database={database?.label}>
+    <Actions allowed={access.value?.allowed ?? []} database={label}>
       <div class="shell">
         <aside>
           <a class="brand" href={href('now')}>
@@ -79,7 +82,8 @@ export function App() {
           <Keyboard />
         </header>
         <main tabIndex={-1}>
-          <p class="database">{database?.label}</p>
+          {stores && ['now', 'search'].includes(view) && <StoresPanel stores={stores} text={params.text} />}
+          <p class="database">{label}</p>
           <View route={route} now={now} />
         </main>
       </div>

@@ -27,8 +27,13 @@ export function useRead<Name extends keyof StudioReads>(
   name: Name,
   input?: Parameters<StudioReads[Name]>[0],
   pollIntervalMs = POLL_MS,
+  store?: string,
 ): Read<ReadValue<Name>> {
-  const query = { read: name, ...(input !== undefined && { input: JSON.stringify(input) }) }
+  const query = {
+    read: name,
+    ...(store && { store }),
+    ...(input !== undefined && { input: JSON.stringify(input) }),
+  }
   const key = JSON.stringify(query)
   const [state, setState] = useState<Read<ReadValue<Name>> & { key?: string }>({})
 
@@ -48,7 +53,7 @@ export function useRead<Name extends keyof StudioReads>(
         setState((last) => ({ ...(last.key === key && !isDenied(failure) && last), key, failure }))
         return
       }
-      if (result.value !== null && 'nowMs' in result.value) setStoreTime(result.value.nowMs)
+      if (!store && result.value !== null && 'nowMs' in result.value) setStoreTime(result.value.nowMs)
       setState({ key, value: result.value, readAtMs: Date.now() })
     }
     for (const event of [REFRESH, 'visibilitychange'])

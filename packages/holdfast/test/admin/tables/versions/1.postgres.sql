@@ -1,7 +1,12 @@
 do $holdfast$
 begin
 perform pg_advisory_xact_lock(7165063410257821);
+declare former_settings json := (select json_object_agg(key, current_setting('citus.' || key, true)) from json_each_text('{"enable_ddl_propagation":"off","enable_schema_based_sharding":"off","use_citus_managed_tables":"off"}'));
+begin
+perform set_config('citus.' || key, value, true) from json_each_text('{"enable_ddl_propagation":"off","enable_schema_based_sharding":"off","use_citus_managed_tables":"off"}') where former_settings ->> key is not null;
 create table if not exists "holdfast_schema" (id integer primary key, version integer not null, readable_from integer not null);
+perform set_config('citus.' || key, value, true) from json_each_text(former_settings) where value is not null;
+end;
 end $holdfast$;
 --> statement-breakpoint
 do $holdfast_$
@@ -10,6 +15,9 @@ begin
 perform pg_advisory_xact_lock(7165063410257821);
 if exists (select from "holdfast_schema" where version >= 1) then return; end if;
 began := clock_timestamp();
+declare former_settings json := (select json_object_agg(key, current_setting('citus.' || key, true)) from json_each_text('{"enable_ddl_propagation":"off","enable_schema_based_sharding":"off","use_citus_managed_tables":"off"}'));
+begin
+perform set_config('citus.' || key, value, true) from json_each_text('{"enable_ddl_propagation":"off","enable_schema_based_sharding":"off","use_citus_managed_tables":"off"}') where former_settings ->> key is not null;
 perform set_config('lock_timeout', greatest(1, 900 - date_part('epoch', clock_timestamp() - began) * 1000)::integer::text, true);
 create table "holdfast_lease" (scope text not null, name text not null, owner text not null, epoch bigint not null, until_ms bigint not null, ttl_ms bigint not null default 10000, primary key (scope, name)) with (fillfactor = 50);
 create index "holdfast_lease_member" on "holdfast_lease" (name) where name = owner;
@@ -341,7 +349,78 @@ create index "holdfast_replica_ack_at" on "holdfast_replica_ack" (at_ms);
 create table "holdfast_audit" (id text primary key, at_ms bigint not null, actor text not null, action_name text not null, target text not null, state text not null, totals text not null, results text not null, progress text, selection text, sent text);
 create index "holdfast_audit_state" on "holdfast_audit" (state, at_ms, id);
 create table "holdfast_history" (slot integer primary key, minute_no bigint not null, handled bigint not null, failed bigint not null, longest_wait bigint not null);
+create table "holdfast_placement" (subject text primary key, value text not null);
+perform set_config('citus.' || key, value, true) from json_each_text(former_settings) where value is not null;
+end;
 insert into "holdfast_schema" as stored (id, version, readable_from) values (1, 1, 1)
   on conflict (id) do update set version = excluded.version, readable_from = excluded.readable_from where stored.version < excluded.version;
 perform set_config('lock_timeout', former_timeout, true);
 end $holdfast_$;
+--> statement-breakpoint
+do $holdfast__$
+declare found_table regclass; failure text; began timestamptz; former_timeout text := current_setting('lock_timeout');
+create_anchors text := $holdfast_$
+do $holdfast$
+declare former_settings json := (select json_object_agg(key, current_setting('citus.' || key, true)) from json_each_text('{"enable_ddl_propagation":"on","enable_schema_based_sharding":"off","use_citus_managed_tables":"off","multi_shard_modify_mode":"sequential","shard_replication_factor":"1"}'));
+begin
+perform set_config('citus.' || key, value, true) from json_each_text('{"enable_ddl_propagation":"on","enable_schema_based_sharding":"off","use_citus_managed_tables":"off","multi_shard_modify_mode":"sequential","shard_replication_factor":"1"}') where former_settings ->> key is not null;
+perform pg_advisory_xact_lock(7165063410257822);
+if not exists (select from pg_namespace where nspname = 'holdfast_citus') then create schema holdfast_citus;
+grant usage on schema holdfast_citus to public;
+create table holdfast_citus.anchor (k integer);
+alter table holdfast_citus.anchor replica identity full;
+grant select, delete on holdfast_citus.anchor to public;
+perform create_distributed_table('holdfast_citus.anchor', 'k', colocate_with => 'none', shard_count => greatest(32, (select count(*)::integer from pg_dist_node)));
+create table holdfast_citus.coordinator_anchor (k integer);
+alter table holdfast_citus.coordinator_anchor replica identity full;
+grant select, delete on holdfast_citus.coordinator_anchor to public;
+perform citus_add_local_table_to_metadata('holdfast_citus.coordinator_anchor') from pg_dist_node where groupid = 0 limit 1;
+end if;
+perform set_config('citus.' || key, value, true) from json_each_text(former_settings) where value is not null;
+end $holdfast$ $holdfast_$;
+begin
+if not (to_regclass('pg_catalog.pg_dist_partition') is not null) then return; end if;
+if exists (select from (select is_distributed, case
+    when is_distributed then 'Citus manages Holdfast''s tables, which breaks their guarantees: make them local with citus_schema_undistribute or undistribute_table'
+    when to_regclass('holdfast_citus.anchor') is null or exists (select from pg_class c where c.relkind = 'r' and starts_with(c.relname, 'holdfast_')
+    and c.relnamespace = (select relnamespace from pg_class where oid = to_regclass('"holdfast_schema"')) and c.relname <> 'holdfast_two_phase_receipt'
+    and not exists (select from pg_trigger where tgrelid = c.oid and tgname = 'holdfast_anchor')) then 'Citus was installed after Holdfast''s tables, so they would not commit with distributed tables: run "holdfast migrate"'
+    end as problem
+    from (select exists (select from pg_class c where c.relkind = 'r' and starts_with(c.relname, 'holdfast_')
+    and c.relnamespace = (select relnamespace from pg_class where oid = to_regclass('"holdfast_schema"')) 
+      and (c.oid in (select logicalrelid from pg_dist_partition) or c.relnamespace in (select schemaid from pg_dist_schema))) as is_distributed) placement) p where is_distributed or problem is null) then return; end if;
+if (select groupid from pg_dist_local_group) = 0 then execute create_anchors;
+elsif to_regclass('holdfast_citus.anchor') is null then
+  select result into failure from run_command_on_coordinator(create_anchors) where not success;
+  if found then raise exception '%', failure; end if;
+end if;
+began := clock_timestamp();
+declare former_settings json := (select json_object_agg(key, current_setting('citus.' || key, true)) from json_each_text('{"enable_ddl_propagation":"off","enable_schema_based_sharding":"off","use_citus_managed_tables":"off"}'));
+begin
+perform set_config('citus.' || key, value, true) from json_each_text('{"enable_ddl_propagation":"off","enable_schema_based_sharding":"off","use_citus_managed_tables":"off"}') where former_settings ->> key is not null;
+create or replace function "holdfast_anchor"() returns trigger language plpgsql as $holdfast$
+declare anchor regclass; shard_id bigint; shard regclass; scans bigint; key integer := 0;
+begin
+perform set_config('holdfast.anchored', 'on', true);
+select logicalrelid, shardid into anchor, shard_id from pg_dist_shard join pg_dist_placement using (shardid) join pg_dist_local_group using (groupid)
+  where logicalrelid in (to_regclass('holdfast_citus.anchor'), to_regclass('holdfast_citus.coordinator_anchor')) limit 1;
+if found then
+  while get_shard_id_for_distribution_column(anchor, key) <> shard_id loop key := key + 1; end loop;
+  shard := to_regclass(anchor::text || '_' || shard_id);
+  scans := pg_stat_get_xact_numscans(shard);
+  execute format('delete from %s where k = %s', anchor, key);
+  if pg_stat_get_xact_numscans(shard) > scans then return null; end if;
+end if;
+delete from holdfast_citus.anchor;
+return null;
+end $holdfast$;
+for found_table in select c.oid from pg_class c where c.relkind = 'r' and starts_with(c.relname, 'holdfast_')
+    and c.relnamespace = (select relnamespace from pg_class where oid = to_regclass('"holdfast_schema"')) and c.relname <> 'holdfast_two_phase_receipt'
+    and not exists (select from pg_trigger where tgrelid = c.oid and tgname = 'holdfast_anchor') loop
+  perform set_config('lock_timeout', greatest(1, 900 - date_part('epoch', clock_timestamp() - began) * 1000)::integer::text, true);
+  execute format('create trigger holdfast_anchor before insert or update or delete on %s when (current_setting(''holdfast.anchored'', true) is distinct from ''on'') execute function %s()', found_table, '"holdfast_anchor"');
+end loop;
+perform set_config('citus.' || key, value, true) from json_each_text(former_settings) where value is not null;
+end;
+perform set_config('lock_timeout', former_timeout, true);
+end $holdfast__$;

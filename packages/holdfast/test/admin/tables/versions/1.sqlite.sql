@@ -323,5 +323,7 @@ create index if not exists "holdfast_audit_state" on "holdfast_audit" (state, at
 --> statement-breakpoint
 create table if not exists "holdfast_history" (slot integer primary key, minute_no integer not null, handled integer not null, failed integer not null, longest_wait integer not null);
 --> statement-breakpoint
+create table if not exists "holdfast_placement" (subject text primary key, value text not null) without rowid;
+--> statement-breakpoint
 insert into "holdfast_schema" as stored (id, version, readable_from) values (1, 1, 1)
   on conflict (id) do update set version = excluded.version, readable_from = excluded.readable_from where stored.version < excluded.version;

@@ -1,0 +1,191 @@
+/** The rules of `createShards` that need no crash. */
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
+import { jetstream } from '@nats-io/jetstream'
+import { connect, headers } from '@nats-io/transport-node'
+import {
+  defineSagaReplies,
+  type HoldfastOptions,
+  holdfast,
+  replyToSaga,
+  sagaHandler,
+  silentLog,
+} from 'holdfast'
+import { createAdmin, createStudio } from 'holdfast/admin'
+import { createLocks, defineLeader } from 'holdfast/lock'
+import { natsBroker } from 'holdfast/nats'
+import { createMetrics } from 'holdfast/prometheus'
+import { createShards, inEveryStore, inStoreOfKey } from 'holdfast/shards'
+import * as v from 'valibot'
+import { describe, expect, it, onTestFinished } from 'vitest'
+import { holdfast as command } from '../../packages/holdfast/test/cli/run.ts'
+import { tempFolder } from '../support/files.ts'
+import { freshHoldfast } from '../support/fresh-holdfast.ts'
+import { describeWith, natsServer } from '../support/servers.ts'
+import { type StoreKind, storeKinds } from '../support/stores.ts'
+import { until } from '../support/wait.ts'
+
+const MISMATCH = { code: 'SHARD_MISMATCH' }
+const DOWN = 'postgres://app@127.0.0.1:1/down'
+const byPrefix = { storeOf: (key: string) => key[0], home: 'a' }
+const nothing = () => ({ work: [] })
+
+/** Returns three databases. Each call opens one as a new process would. */
+async function databases(kind: StoreKind, options?: HoldfastOptions) {
+  const one = async () => {
+    const fresh = await freshHoldfast(kind)
+    onTestFinished(async () => fresh[Symbol.asyncDispose]())
+    return () => closed(holdfast(fresh.url, options))
+  }
+  return [await one(), await one(), await one()] as const
+}
+
+function closed<T extends { close(): Promise<void> }>(resource: T): T {
+  onTestFinished(() => resource.close())
+  return resource
+}
+
+describe.each(storeKinds)('stores on %s', (kind) => {
+  it('refuse a process whose map disagrees, and accept a further store', async () => {
+    const [a, b, c] = await databases(kind)
+    const open = (stores: Record<string, ReturnType<typeof a>>, map = {}) =>
+      closed(createShards({ stores, ...byPrefix, ...map }, nothing))
+    const first = open({ a: a(), b: b() })
+    for (const key of ['a1', 'b1']) expect((await first.of(key)).name).toBe(key[0])
+    await expect(first.of('c1')).rejects.toThrow('no store "c"')
+    for (const key of [undefined, '', 1.5]) await expect(first.of(key as never)).rejects.toThrow('shards.of')
+
+    await expect(open({ a: a(), b: b() }, { storeOf: () => 'b' }).of('a1')).rejects.toMatchObject(MISMATCH)
+    await expect(open({ a: a() }, { storeOf: () => 'a' }).of('b1')).rejects.toMatchObject(MISMATCH)
+    await expect(open({ a: b(), b: a() }).of('a2')).rejects.toMatchObject(MISMATCH)
+    await expect(open({ a: a(), b: c() }).of('b2')).rejects.toMatchObject(MISMATCH)
+    await expect(open({ a: a(), b: b() }, { home: 'b' }).worker().start()).rejects.toMatchObject(MISMATCH)
+    await expect(open({ a: a(), b: b(), c: c() }, { storeOf: () => 'c' }).of('b1')).rejects.toMatchObject(
+      MISMATCH,
+    )
+
+    const grown = open({ a: a(), b: b(), c: c() })
+    for (const key of ['a1', 'b1', 'c1']) expect((await grown.of(key)).name).toBe(key[0])
+    expect((await open({ a: a(), b: b() }).of('b3')).name).toBe('b')
+  })
+
+  it('give a new key to only one of the processes that race with different maps', async () => {
+    const [a, b, c] = await databases(kind)
+    const rivals = ['a', 'b', 'c'].map((name) =>
+      createShards({ stores: { a: a(), b: b(), c: c() }, storeOf: () => name, home: 'a' }, nothing),
+    )
+    for (let key = 0; key < 10; key++) {
+      const results = await Promise.all(
+        rivals.map((rival) =>
+          rival.of(key).then(
+            () => 'taken',
+            (error) => error.code,
+          ),
+        ),
+      )
+      expect(results.sort()).toEqual(['SHARD_MISMATCH', 'SHARD_MISMATCH', 'taken'])
+    }
+  })
+
+  it('keep schedules, leaders and locks at home, and run a tenant that is added later', async () => {
+    const [a, b, c] = await databases(kind)
+    const seen = new Set<string>()
+    const shards = closed(
+      createShards({ stores: { a: a(), b: b() }, ...byPrefix }, (hf, name) => {
+        const job = hf.saga('job', async () => name)
+        const tick = (what: string) => hf.cron(what, '* * * * * *', () => void seen.add(`${what} ${name}`))
+        const leader = defineLeader(hf, 'leader', async () => void seen.add(`leader ${name}`))
+        return { job, locks: createLocks(hf), work: [job, leader, tick('once'), inEveryStore(tick('each'))] }
+      }),
+    )
+    await shards.worker().start()
+    await shards.add('c', c())
+    await expect(shards.add('d', c())).rejects.toMatchObject(MISMATCH)
+    const [inB, inC] = [await shards.of('b'), await shards.of('c')]
+    expect(await inC.job.run(undefined)).toBe('c')
+    await inB.locks.withLock('one', async () => expect(await inC.locks.tryAcquire('one')).toBeUndefined())
+    await expect.poll(() => [...seen].sort()).toEqual(['each a', 'each b', 'each c', 'leader a', 'once a'])
+  })
+})
+
+describeWith(await natsServer(), 'stores that share a broker', (url) => {
+  it('handle each event in one store, and receive the replies to their sagas', async () => {
+    const connection = closed(await connect({ servers: url }))
+    const broker = () => natsBroker({ jetstream: jetstream(connection), headers }, { createTopics: true })
+    const [a, b, other] = await databases('postgres', { broker })
+    const name = `transfers${process.pid}`
+    const definition = { events: { sent: v.string(), asked: v.string() }, key: (to: string) => to }
+    const handled: string[] = []
+    const shards = closed(
+      createShards({ stores: { a: a(), b: b() }, ...byPrefix }, (hf, store) => {
+        const topic = hf.topic(name, definition)
+        const replies = defineSagaReplies(hf, `${name}-replies`)
+        const note = (what: string) => ({
+          sent: (_: unknown, to: string) => void handled.push(`${what} ${to} in ${store}`),
+        })
+        const asked = sagaHandler(hf, (tx, _: string, { replyTo }) => replyToSaga(hf, tx, replyTo, store))
+        const ask = hf.saga('ask', (s, to: string) =>
+          s.message('ask', topic, 'asked', to, { reply: { on: replies } }),
+        )
+        const credit = inStoreOfKey(
+          topic.consumer('credit', { ...note('credit'), asked }, { retry: { maxAttempts: 1 } }),
+        )
+        return { topic, ask, work: [topic.consumer('debit', note('debit')), credit, ask, replies] }
+      }),
+    )
+    const foreign = other()
+    const worker = shards.worker()
+    await Promise.all([worker.start(), foreign.worker([]).start()])
+    const { hf, topic, ask } = await shards.of('a')
+    for (const to of ['a1', 'b1', 'x1']) await hf.transaction((tx) => topic.publish(tx, 'sent', to))
+    await foreign.transaction((tx) => foreign.topic(name, definition).publish(tx, 'sent', 'b2'))
+    expect(await ask.run('b1')).toBe('b')
+    await until(async () => handled.length >= 7 && (await worker.drain()))
+    expect(handled.sort().join()).toBe(
+      'credit a1 in a,credit b1 in b,credit b2 in b,debit a1 in a,debit b1 in a,debit b2 in b,debit x1 in a',
+    )
+    expect((await createAdmin(hf).deadLetters())?.items).toMatchObject([{ key: 'x1' }])
+  })
+})
+
+it('shows all stores in the metrics and the studio, also if one is down', async () => {
+  const [a, b] = await databases('sqlite')
+  const stores = { a: a(), b: b(), c: holdfast(DOWN) }
+  const shards = closed(
+    createShards({ stores, ...byPrefix }, (hf) => ({ job: hf.saga('job', async () => {}), work: [] })),
+  )
+  const { hf, job } = await shards.of('b')
+  await job.start(hf, undefined, { id: 'job-1' })
+  using metrics = createMetrics(shards, { log: silentLog, timeoutMs: 60_000 })
+  expect(await metrics()).toContain('holdfast_store_up{store="b"} 1\nholdfast_store_up{store="c"} 0')
+  expect(await metrics()).toContain('holdfast_sagas{store="b",saga="job",state="running"} 1')
+  const studio = createStudio<Request>(shards, { authorize: () => 'ada' })
+  const read = async (query: string) => (await studio(new Request(`http://localhost/?read=${query}`))).json()
+  expect((await read('access')).stores).toEqual(['a', 'b', 'c'])
+  expect((await read('sagas')).items).toEqual([])
+  expect((await read('sagas&store=b')).items).toMatchObject([{ id: 'job-1' }])
+})
+
+it('covers all stores in the commands, and names the one that is down', async () => {
+  using folder = tempFolder()
+  let count = 0
+  /** A module is loaded once per process, and each command closes its stores. */
+  const run = (...args: string[]) => {
+    const file = `.cache/shards-${process.pid}-${count++}.config.mjs`
+    mkdirSync('.cache', { recursive: true })
+    writeFileSync(
+      file,
+      `import { holdfast } from 'holdfast'; import { createShards } from 'holdfast/shards'
+      const stores = { a: holdfast('sqlite:${folder.file('a')}'), b: holdfast('${DOWN}'), c: holdfast('sqlite:${folder.file('c')}') }
+      export default createShards({ stores, storeOf: (key) => key, home: 'a' }, () => ({ work: [] })).worker()`,
+    )
+    return command([...args, '--config', file]).finally(() => rmSync(file))
+  }
+  for (const name of ['migrate', 'status', 'doctor']) {
+    const { code, out } = await run(name)
+    expect(out).toMatch(/store "a".*store "b".*store "c".*stores: 3, with problems in b\n$/s)
+    expect(code).toBe(2)
+  }
+  expect((await run('status', '--json')).json().stores).toMatchObject({ a: { ok: true }, b: { ok: false } })
+  expect((await run('sagas', 'list')).err).toContain('choose a store with --shard: a, b, c')
+  expect((await run('sagas', 'list', '--shard', 'c')).code).toBe(0)
+})
