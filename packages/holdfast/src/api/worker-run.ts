@@ -143,14 +143,18 @@ export class WorkerRun {
     const startMs = clock.monotonic()
     const timeout = AbortSignal.timeout(Math.ceil(timeoutMs))
     const late = anySignal(timeout, signal) ?? timeout
-    const cleanUpFor = async (ms: number): Promise<void> => {
-      while ((await this.#cleanUp(late)) === 'more' && clock.monotonic() < startMs + ms);
+    const cleanUpFor = async (ms: number): Promise<boolean> => {
+      while ((await this.#cleanUp(late)) === 'more') if (clock.monotonic() >= startMs + ms) return false
+      return true
     }
     // This begins before the parts have started, and continues beside them.
     const first = this.#tolerate(orAbort(cleanUpFor(timeoutMs * CLEANUP_SHARE), late), late)
+    await orAbort(first, AbortSignal.timeout(Math.ceil(timeoutMs * CLEANUP_SHARE))).catch(() => {})
     const isIdle = await this.#untilIdle(startMs + timeoutMs, idleMs, signal)
-    await first
-    if (isIdle && !timeout.aborted) await this.#tolerate(orAbort(cleanUpFor(timeoutMs), late), late)
+    // Work that has finished may have freed further rows.
+    const isClean = (await first) && this.#all.length === 0
+    if (isIdle && !isClean && !timeout.aborted)
+      await this.#tolerate(orAbort(cleanUpFor(timeoutMs), late), late)
     const last = isIdle ? late : AbortSignal.timeout(HISTORY_TIMEOUT_MS)
     if (this.stopped === undefined) await this.#tolerate(this.#recordHistory(last), last)
     return isIdle

@@ -1,5 +1,5 @@
 import { attemptExpiry } from '../../messaging/inbox/crash-records.ts'
-import { sweep } from '../../messaging/queue/retention.ts'
+import { messageExpiry } from '../../messaging/queue/retention.ts'
 import { recordExpiry } from '../../primitives/idempotency/tables.ts'
 import { memberExpiry } from '../../primitives/lease/tables.ts'
 import { deleteExpired } from '../../primitives/worker/expiry.ts'
@@ -17,13 +17,13 @@ const EXPIRIES = [
   memberExpiry,
   ...replicaExpiries,
   ...auditExpiries,
+  messageExpiry,
 ]
 
 /**
  * Deletes one batch of expired rows from every table, whoever wrote them. Returns true if more are left.
  * docs/reference/tables.md says who sets each lifetime.
  */
-export async function cleanUp(store: Store, signal: AbortSignal): Promise<boolean> {
-  const hasMore = await deleteExpired(store, EXPIRIES, signal)
-  return (await sweep(store, signal)).more || hasMore
+export function cleanUp(store: Store, signal: AbortSignal): Promise<boolean> {
+  return deleteExpired(store, EXPIRIES, signal)
 }

@@ -1,6 +1,6 @@
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { parseJsonOr } from '../../core/validation/json.ts'
-import { EXPIRY_BATCH } from '../../primitives/worker/expiry.ts'
+import { EXPIRY_BATCH, type Expiry } from '../../primitives/worker/expiry.ts'
 import { replanned } from '../../store/sql/replanned.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
@@ -52,7 +52,10 @@ export function topicsInLog({ table }: Store): Sql {
  * Several processes may sweep concurrently. A topic without registered groups keeps its messages for
  * `maxRetentionMs`.
  */
-export async function sweep(store: Store, signal: AbortSignal): Promise<{ removed: number; more: boolean }> {
+export async function sweep(
+  store: Store,
+  signal: AbortSignal | undefined,
+): Promise<{ removed: number; more: boolean }> {
   const { table, dialect } = store
   const isRead = sql`(exists (select 1 from ${table('queue_group')} where topic = t.topic)
     or m.log_offset < ${removedBefore(store, sql`t.topic`)})`
@@ -74,6 +77,15 @@ export async function sweep(store: Store, signal: AbortSignal): Promise<{ remove
       await store.transaction((tx) => removeOld(tx, topic), { isolation: 'read-committed', signal }),
     )
   return { removed: counts.reduce((sum, count) => sum + count), more: counts.includes(EXPIRY_BATCH) }
+}
+
+/** An empty log, as with a broker, needs no sweep. */
+export const messageExpiry: Expiry = {
+  table: 'queue_message',
+  key: 'topic, log_offset',
+  where: () => sql`true`,
+  order: 'topic desc, log_offset desc',
+  sweep: async (store, signal) => (await sweep(store, signal)).more,
 }
 
 /** The first message `m` of the topic `t`. */

@@ -15,6 +15,8 @@ export interface Expiry {
   readonly order: string
   /** Replaces the DELETE, and returns the number of rows. `rows` is the text after FROM, with the alias `expired`. */
   remove?(tx: Transaction, rows: Sql): Promise<number>
+  /** Replaces the whole batch if `where` finds only candidates. Returns true if more rows are left. */
+  sweep?(store: Store, signal: AbortSignal | undefined): Promise<boolean>
 }
 
 /** Deletes one batch of each kind, and returns true if a batch was full. Needs one read if nothing has expired. */
@@ -33,6 +35,10 @@ export async function deleteExpired(
   const [due] = await store.read(replanned(sql`select ${sql.join(probes)}`))
   let hasMore = false
   for (const expiry of expiries.filter((_, i) => due?.[`due${i}`] !== null)) {
+    if (expiry.sweep !== undefined) {
+      hasMore = (await expiry.sweep(store, signal)) || hasMore
+      continue
+    }
     // Processes that clean up concurrently skip each other's rows.
     const rows = sql`${expired(expiry)} limit ${EXPIRY_BATCH}${dialect.forUpdate({ skipLocked: true })}`
     const count = await store.transaction((tx) => expiry.remove?.(tx, rows) ?? deleteRows(tx, expiry, rows), {
