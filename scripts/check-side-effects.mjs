@@ -18,6 +18,7 @@ const PROGRAMS = /^packages\/\w+\/src\/(cli\/|hunt\/adapters\/node\/main\.ts|adm
 const TIMING_FOLDERS = /^(core|primitives\/worker|api\/testing)\//
 const TIMING_FILES = {
   'store/transaction/run-transaction.ts': 'retries one transaction',
+  'store/migrations/migration-runner.ts': 'retries one step of a migration',
   'store/engine/deadline.ts': 'limits one transaction',
   'store/sqlite/sqlite-join.ts': 'waits for the end of one transaction',
   'api/adapter/from-adapter.ts': 'waits for the end of one transaction',
