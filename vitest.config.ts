@@ -122,6 +122,7 @@ const further = [
     ...twoWorkers,
     globalSetup: ['test/python/global-setup.ts', SERVERS],
   }),
+  system('lifecycle', 'test/lifecycle/lifecycle.test.ts', { ...offline, maxConcurrency: 2 }),
   system('readme', 'test/docs/readme.test.ts', { globalSetup: [], testTimeout: 600_000 }),
   system('citus', 'test/shards/citus.test.ts', { globalSetup: ['test/python/global-setup.ts', SERVERS] }),
   system('apps', 'test/apps/apps.test.ts', { hookTimeout: 600_000 }),

@@ -21,6 +21,8 @@ export interface FixtureOptions {
   readonly env?: Readonly<Record<string, string>>
   /** Runs the file with tsx instead of bundling it. Needed if it starts other files by relative path. */
   readonly inPlace?: boolean
+  /** The caller kills the process. Concurrent tests need this, because Vitest cannot tell whose it is. */
+  readonly isKilledByCaller?: boolean
 }
 
 export interface Fixture<Line> {
@@ -51,7 +53,7 @@ process.once('exit', () => {
  */
 export function startFixture<Line = Record<string, unknown>>(
   file: URL | string,
-  { args = [], env = {}, inPlace = false }: FixtureOptions = {},
+  { args = [], env = {}, inPlace = false, isKilledByCaller = false }: FixtureOptions = {},
 ): Fixture<Line> {
   const path = file instanceof URL ? fileURLToPath(file) : file
   const program = inPlace ? ['--import', 'tsx', path] : ['--enable-source-maps', bundled(path)]
@@ -105,7 +107,7 @@ export function startFixture<Line = Record<string, unknown>>(
     throw new Error(`${path} ended (${JSON.stringify(exit)}) before ${what}\n${stderr}`)
   }
 
-  if (insideTest()) onTestFinished(async () => void (await kill()))
+  if (!isKilledByCaller && insideTest()) onTestFinished(async () => void (await kill()))
   return {
     get pid() {
       return child.pid ?? 0

@@ -1,0 +1,64 @@
+/** The requests and signals that keep work in flight during every event of the timeline. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { signalsOf } from '../../packages/holdfast/test/workflows/saga/program.ts'
+import type { Service } from './application.ts'
+import type { Dice } from './dice.ts'
+import type { OrderRecord } from './ledger.ts'
+import { makeOrder, type Order } from './plan.ts'
+import type { Production } from './production.ts'
+
+export async function serveCustomers(production: Production, event: number, dice: Dice): Promise<void> {
+  for (const order of [0, 1, 2].map((i) => makeOrder(`order-${event}-${i}`, dice))) {
+    await placeOrder(production, order)
+    await sleep(100)
+  }
+}
+
+/** Sends a request twice at once, as an impatient client does. */
+export async function placeOrder(
+  { ledger, shop }: Production,
+  order: Order,
+  beforeCommit?: Parameters<Service['place']>[1],
+): Promise<void> {
+  const sentAtMs = ledger.now()
+  const record: OrderRecord = {
+    order,
+    sentAtMs,
+    sagaId: order.id,
+    unsentSignals: signalsOf(order.program),
+    seen: { state: 'running', why: '', activeAtMs: sentAtMs },
+    actions: [],
+  }
+  ledger.orders.set(order.id, record)
+  // If both fail, for example because an operator has ended their sessions, the client tries once more.
+  await Promise.allSettled([shop.place(order, beforeCommit), shop.place(order, beforeCommit)])
+  const answer = await shop.place(order)
+  if (answer !== order.id) ledger.report('accepted work takes effect', order.id, `the answer was ${answer}`)
+  record.acceptedAtMs = ledger.now()
+}
+
+/** Sends signals that sagas need. A signal that was accepted is never sent again. */
+export async function sendSignals({ ledger, shop }: Production, isDue: () => boolean): Promise<void> {
+  for (const record of ledger.orders.values()) {
+    const [name] = record.unsentSignals
+    if (name === undefined || record.acceptedAtMs === undefined || record.isSagaDeleted || !isDue()) continue
+    const isAccepted = await shop.sagas[record.order.saga]
+      .get(record.sagaId)
+      .signal(name, record.order.id)
+      .catch((error) => (error.code === 'SAGA_NOT_FOUND' ? false : Promise.reject(error)))
+    if (!isAccepted) continue
+    record.unsentSignals.shift()
+    record.actions.push({ action: `signal ${name}`, atMs: ledger.now() })
+  }
+}
+
+/** Returns false if a repetition of the request would run again. Changes nothing. */
+export function isRemembered({ shop }: Production, { id, customer }: Order): Promise<boolean> {
+  const forgotten = new Error('the request runs again')
+  return shop.hf
+    .once({ key: id, scope: customer }, () => Promise.reject(forgotten))
+    .then(
+      () => true,
+      (error) => (error === forgotten ? false : Promise.reject(error)),
+    )
+}

@@ -1,0 +1,72 @@
+/** A PostgreSQL server whose clock can jump. libfaketime shifts it, so all processes see the same time. */
+import { execFile } from 'node:child_process'
+import { chmodSync, existsSync, readdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import pg from 'pg'
+import { tempFolder } from '../support/files.ts'
+import { debianPostgres, type PostgresServer, startPostgres } from '../support/postgres-server.ts'
+
+const run = (program: string, args: string[]) => promisify(execFile)(join(debianPostgres(), program), args)
+
+export class Database {
+  readonly #folder = tempFolder('lifecycle')
+  #server: PostgresServer | undefined
+  #aheadMs = 0
+
+  get url(): string {
+    return this.#server?.url ?? ''
+  }
+
+  readonly now = (): number => Date.now() + this.#aheadMs
+
+  async start(): Promise<void> {
+    const library = readdirSync('/usr/lib')
+      .map((folder) => `/usr/lib/${folder}/faketime/libfaketime.so.1`)
+      .find(existsSync)
+    if (library === undefined) throw new Error("the lifecycle test needs Debian's package libfaketime")
+    chmodSync(this.#folder.path, 0o755)
+    this.jump(0)
+    this.#server = await startPostgres({ shared_preload_libraries: 'pg_stat_statements' }, debianPostgres(), {
+      LD_PRELOAD: library,
+      FAKETIME_TIMESTAMP_FILE: this.#folder.file('clock'),
+      FAKETIME_NO_CACHE: '1',
+      FAKETIME_DONT_FAKE_MONOTONIC: '1',
+      NO_FAKE_STAT: '1',
+    })
+  }
+
+  /** Moves the clock forward by whole seconds. */
+  jump(ms: number): void {
+    this.#aheadMs += Math.round(ms / 1_000) * 1_000
+    writeFileSync(this.#folder.file('next'), `+${this.#aheadMs / 1_000}\n`)
+    renameSync(this.#folder.file('next'), this.#folder.file('clock'))
+  }
+
+  /** Dumps the database and restores it on a new server. Logical replication would omit the sequences. */
+  async move(withSequences: boolean): Promise<void> {
+    const dump = this.#folder.file('dump.sql')
+    await run('pg_dump', ['--file', dump, this.url])
+    if (!withSequences)
+      writeFileSync(dump, readFileSync(dump, 'utf8').replace(/^SELECT pg_catalog\.setval.*$/gm, ''))
+    await this.#server?.stop()
+    await this.start()
+    await run('psql', ['--quiet', '--set', 'ON_ERROR_STOP=1', '--file', dump, this.url])
+  }
+
+  async connect(): Promise<pg.Client> {
+    const client = new pg.Client({ connectionString: this.url })
+    await client.on('error', () => {}).connect()
+    return client
+  }
+
+  async query<Row extends object>(text: string): Promise<Row[]> {
+    const client = await this.connect()
+    return (await client.query<Row>(text).finally(() => client.end())).rows
+  }
+
+  async stop(): Promise<void> {
+    await this.#server?.stop()
+    this.#folder.remove()
+  }
+}

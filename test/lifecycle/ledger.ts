@@ -1,0 +1,87 @@
+/** Everything that the application and its operators did and were told. Holdfast cannot reach it. */
+import type { Order, Version } from './plan.ts'
+
+export interface Effect {
+  /** The id of an order, or the name of a schedule. */
+  readonly subject: string
+  readonly step: string
+  readonly phase: string
+  readonly atMs: number
+  /** The start of the transaction that committed the effect. */
+  readonly beganMs?: number
+}
+
+export interface OrderRecord {
+  readonly order: Order
+  readonly sentAtMs: number
+  /** Undefined while the customer has no answer. */
+  acceptedAtMs?: number
+  /** The id of its saga, which changes with a fork. */
+  sagaId: string
+  unsentSignals: string[]
+  /** The saga as operators last saw it. It cannot have ended before `activeAtMs`. */
+  seen: { readonly state: string; readonly why: string; readonly activeAtMs: number }
+  isSagaDeleted?: boolean
+  /** The accepted actions of operators. `step` names the consumer, if the action concerned an event. */
+  readonly actions: { readonly action: string; readonly atMs: number; readonly step?: string }[]
+}
+
+export interface Period {
+  readonly fromMs: number
+  toMs: number
+}
+
+export type Invariant =
+  | 'no effect happens twice'
+  | 'accepted work takes effect'
+  | 'an accepted action takes effect'
+  | 'events of a key stay in order'
+  | 'work ends without an operator'
+  | 'a schedule runs only its ticks'
+  | 'runs of a schedule do not overlap'
+  | 'nothing is deleted early'
+  | 'expired rows are deleted'
+  | 'cost stays flat'
+  | 'status tells the truth'
+  | 'calls and processes do not fail'
+
+export interface Violation {
+  readonly invariant: Invariant
+  readonly subject: string
+  readonly found: string
+}
+
+export class Ledger {
+  /** Returns the time on the store's clock. */
+  readonly now: () => number
+  readonly orders = new Map<string, OrderRecord>()
+  readonly externalEffects: Effect[] = []
+  readonly answers: { subject: string; step: string; status: number; atMs: number }[] = []
+  /** The times in which each version was deployed, whether or not its worker ran. */
+  readonly deployed: (Period & { readonly version: Version })[] = []
+  readonly manualRuns: (Period & { readonly schedule: string })[] = []
+  /** The consumer `crm` must handle every event after this time. Infinite while it is removed. */
+  crmSinceMs = Number.POSITIVE_INFINITY
+  /** The times at which workers lost their leases without an orderly stop. */
+  readonly crashes: number[] = []
+  readonly events: { atMs: number; text: string }[] = []
+  readonly violations: Violation[] = []
+
+  constructor(now: () => number) {
+    this.now = now
+  }
+
+  report(invariant: Invariant, subject: string, found: string): void {
+    this.violations.push({ invariant, subject, found })
+  }
+
+  /** Returns the order that the id of a saga, a child, a fork or an event belongs to. */
+  orderOf(id: string): OrderRecord | undefined {
+    return this.orders.get(/^order-\d+-\d+/.exec(id)?.[0] ?? '')
+  }
+}
+
+export const had = ({ actions }: OrderRecord, ...names: string[]): boolean =>
+  actions.some(({ action }) => names.includes(action))
+
+export const isActive = (state: string): boolean => state === 'running' || state === 'compensating'
