@@ -82,6 +82,23 @@ describe.each(storeKinds)('schedules on %s', (kind) => {
     },
   )
 
+  it.each([false, true])(
+    'retiring deletes an unfinished run unless it has an effect: %s',
+    async (hasEffect) => {
+      const { hf } = await freshShop(kind)
+      const retry = { initialDelayMs: DAY, maxDelayMs: DAY }
+      const slow = hf.saga('slow', (s, _: Date) => s.step('send', () => {}).then(() => s.sleep('wait', DAY)))
+      const daily = hasEffect
+        ? hf.cron('daily', dailyIn(12), slow)
+        : hf.cron('daily', dailyIn(12), () => Promise.reject(new Error('down')), { retry })
+      await advance(hf.worker([daily]), DAY)
+      const admin = createAdmin(hf)
+      const { warnings } = await admin.run({ action: 'schedules.retire', filter: { name: 'daily' } }, by)
+      expect((await admin.sagas())?.items).toHaveLength(Number(hasEffect))
+      expect(warnings).toEqual([expect.stringContaining(hasEffect ? 'stays' : 'is deleted')])
+    },
+  )
+
   it('counts an overdue tick as lag, until an operator retires the schedule', async () => {
     const { hf, url } = await freshShop(kind)
     const run = (...words: string[]) => holdfast([...words, '--store', url])

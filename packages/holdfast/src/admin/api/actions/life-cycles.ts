@@ -1,4 +1,5 @@
 /** The actions that rename and remove consumers, and that run and retire schedules. */
+
 import { plural } from '../../../core/text/plural.ts'
 import { checkArguments } from '../../../core/validation/arguments.ts'
 import {
@@ -13,6 +14,7 @@ import type { GroupName } from '../../../messaging/queue/log.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import { hasOpenRun, liveRunners, readScheduleRows } from '../../../workflows/saga/journal/schedule-rows.ts'
+import { removeSagas } from '../../../workflows/saga/runner/retention.ts'
 import type { ConsumerFilter } from '../model.ts'
 import { COUNT_MAX, type Context, exactReader } from '../paging/reader.ts'
 import { readWorkers } from '../queries/workers.ts'
@@ -101,18 +103,37 @@ export function schedulesToRetire({ store }: Context, name: string): Targets {
     const [row] = await readScheduleRows(store, [name])
     if (row === undefined) return []
     const refusal = (await liveRunners(store, row.runners)).length > 0 && STILL_RUNS
-    const warnings = hasOpenRun(row)
-      ? [`the unfinished run "${row.run?.id}" stays, and needs a worker with its code`]
-      : []
+    const fate =
+      (await store.read(abandonedRun(store, name))).length > 0
+        ? 'has had no effect, and is deleted'
+        : 'stays, and needs a worker with its code'
+    const warnings = hasOpenRun(row) ? [`the unfinished run "${row.run?.id}" ${fate}`] : []
     return [{ item: [name, JSON.stringify(row.runners)], refusal, warnings }]
   }
-  return previewed(
-    select,
-    async (_, runners) =>
-      (await store.execute(
+  return previewed(select, (_, runners) =>
+    store.transaction(async (tx) => {
+      const runs = await tx.query<{ id: string; incarnation: number }>(
+        sql`${abandonedRun(store, name)}${store.dialect.forUpdate()}`,
+      )
+      const retired = await tx.execute(
         sql`delete from ${store.table('saga_schedule')} where name = ${name} and runners = ${runners}`,
-      )) === 1,
+      )
+      if (retired === 1) await removeSagas(tx, runs)
+      return retired === 1
+    }),
   )
+}
+
+/**
+ * Selects the schedule's unfinished run if it has had no effect, and no process has its code. Nothing else could
+ * end such a run. The only call of a schedule's function is the transaction `run`.
+ */
+function abandonedRun({ table, dialect }: Store, name: string): Sql {
+  return sql`select id, incarnation from ${table('saga')} as s
+    where id = (select run_id from ${table('saga_schedule')} where name = ${name}) and state = 'running'
+      and not exists (select 1 from ${table('lease')} where scope = 'saga/' || s.name || '/members' and until_ms > ${dialect.nowMs})
+      and not exists (select 1 from ${table('saga_call')} where incarnation = s.incarnation
+        and (s.name <> ${name} or kind <> 'transaction' or step <> 'run' or outcome = 'done'))`
 }
 
 function itemOf({ topic, group }: GroupName): Item {
