@@ -64,12 +64,14 @@ function* delivery(record: OrderRecord, { ledger, effects, deadLetters }: Outcom
     if (effects.some((e) => e.step === step) || (step === 'crm' && record.sentAtMs <= ledger.crmSinceMs))
       continue
     const actions = record.actions.flatMap((one) => (one.step?.includes(step) ? one.action : []))
-    if (actions.includes('dead-letters.purge')) continue
+    const mayGiveUp =
+      actions.includes('messages.give-up') || failures(ledger, record, step).length >= MAX_ATTEMPTS
+    if (actions.includes('dead-letters.purge') || (mayGiveUp && had(record, 'data.erase'))) continue
     const letter = deadLetters.find((one) => one.messageId === record.order.id && one.source.includes(step))
     if (!letter?.reason)
       yield ['accepted work takes effect', `"${step}" has neither an effect nor a dead letter`]
     else if (letter.retryRequested) yield ['an accepted action takes effect', `"${step}" was not retried`]
-    else if (!actions.includes('messages.give-up') && failures(ledger, record, step).length < MAX_ATTEMPTS)
+    else if (!mayGiveUp)
       yield ['work ends without an operator', `"${step}" gave up before its last attempt: ${letter.reason}`]
   }
 }

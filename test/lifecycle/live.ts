@@ -11,7 +11,7 @@ import { audit, type Outcome } from './audit.ts'
 import { compareCost, measureCost } from './cost.ts'
 import { placeOrder, sendSignals, serveCustomers } from './customers.ts'
 import { type Dice, diceOf } from './dice.ts'
-import { isActive, type Violation } from './ledger.ts'
+import { had, isActive, type Violation } from './ledger.ts'
 import { checkCleanup, checkRetention, checkStatus, checkTableSizes, observeSagas } from './observe.ts'
 import { act, actOnSagas, operate } from './operator.ts'
 import { DAY_MS, HOUR_MS, makeOrder, type Plan, type TimelineEvent } from './plan.ts'
@@ -186,12 +186,14 @@ class Year {
     const { deadLetters } = await this.#settle()
     if (ledger.violations.length > 0) return
     await checkRetention(production)
-    const gaveUp = [...ledger.orders.values()].find(
-      ({ isSagaDeleted, seen, order }) =>
-        !isSagaDeleted &&
-        ledger.now() - seen.activeAtMs < application.retentionMs.shop &&
-        (seen.state === 'stuck' || (seen.state === 'failed' && order.saga === 'job')),
-    )
+    const gaveUp = [...ledger.orders.values()]
+      .filter((record) => !had(record, 'data.erase'))
+      .find(
+        ({ isSagaDeleted, seen, order }) =>
+          !isSagaDeleted &&
+          ledger.now() - seen.activeAtMs < application.retentionMs.shop &&
+          (seen.state === 'stuck' || (seen.state === 'failed' && order.saga === 'job')),
+      )
     if (gaveUp ?? deadLetters[0])
       await checkStatus(production, false, `${gaveUp?.order.id ?? 'an event'} gave up`)
   }

@@ -41,7 +41,7 @@ export async function checkRetention(production: Production): Promise<void> {
     (r) => r.acceptedAtMs !== undefined && ledger.now() - r.sentAtMs < application.retentionMs.shop - 600_000,
   )
   // A cleanup that is too early deletes the oldest rows first.
-  for (const { order, sentAtMs } of promised.slice(0, 5)) {
+  for (const { order, sentAtMs } of promised.filter((record) => !had(record, 'data.erase')).slice(0, 5)) {
     const report = (what: string) =>
       ledger.report(
         'nothing is deleted early',

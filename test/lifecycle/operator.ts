@@ -46,6 +46,17 @@ export const ACTIONS: Record<ActionName, Act> = {
   'sessions.end': onId('sessions.end', async ({ admin }) => (await admin.blockers()).map(({ id }) => id)),
   'fences.reset': onId('fences.reset', async ({ admin }) => (await admin.fences())?.map((f) => f.resource)),
   'locks.release': (production) => act(production, { action: 'locks.release', filter: { all: true } }),
+  async 'data.erase'(production, dice) {
+    const { ledger } = production
+    const [key, sagaId] = [`customer-${dice.below(8)}`, dice.pick([...ledger.orders.keys(), 'none'])]
+    await act(production, {
+      action: 'data.erase',
+      filter: { messageKey: key, sagaKey: key, onceScope: key, sagaId },
+    })
+    for (const { order, actions } of ledger.orders.values())
+      if (order.customer === key || order.id === sagaId)
+        actions.push({ action: 'data.erase', atMs: ledger.now() })
+  },
   // Deploys use these three as the guide says. Here they meet work that is still deployed.
   'consumers.rename': (production, dice) =>
     act(production, {
