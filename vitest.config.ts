@@ -104,7 +104,11 @@ const usual = [
     resolve: { alias },
     test: { ...shared, ...offline, name: 'unit', include: [`${TESTS}/*.unit.test.ts`], isolate: false },
   },
-  system('db', `${TESTS}/*.db.test.ts`, { ...offline, exclude, isolate: false }),
+  system('db', `${TESTS}/*.db.test.ts`, {
+    env: { ...offline.env, HOLDFAST_TEST_STORES: process.env.HOLDFAST_TEST_STORES ?? 'postgres' },
+    exclude,
+    isolate: false,
+  }),
   system('long', `${TESTS}/*.{fault,e2e}.test.ts`, { ...offline, exclude }),
 ]
 

@@ -40,3 +40,9 @@ async function freshPlace(kind: StoreKind, contents: Contents): Promise<Place> {
   const folder = tempFolder('store')
   return { at: folder.file('store.db'), contents: 'empty', drop: async () => folder.remove() }
 }
+
+/** Selects the stores for a test that is the same on each. `npm test` uses only PostgreSQL, and `.ci/run` both. */
+export function inThisRun<Kind extends string | { readonly name: string }>(all: readonly Kind[]): Kind[] {
+  const wanted = process.env.HOLDFAST_TEST_STORES
+  return all.filter((one) => wanted !== 'postgres' || (typeof one === 'string' ? one : one.name) === wanted)
+}

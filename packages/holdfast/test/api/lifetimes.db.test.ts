@@ -1,10 +1,11 @@
 /** A row lasts as long as its writer has promised, whichever worker cleans up. */
+
 import { holdfast, sagaHandler } from 'holdfast'
 import { advance } from 'holdfast/testing'
 import * as v from 'valibot'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { type FreshHoldfast, freshHoldfast } from '../../../../test/support/fresh-holdfast.ts'
-import { storeKinds } from '../../../../test/support/stores.ts'
+import { inThisRun, storeKinds } from '../../../../test/support/stores.ts'
 import { aborted } from '../../src/core/time/abort.ts'
 
 const DAY_MS = 86_400_000
@@ -17,7 +18,7 @@ function strangerOf({ url }: FreshHoldfast) {
   return hf.worker([])
 }
 
-describe.each(storeKinds)('lifetimes on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('lifetimes on %s', (kind) => {
   const prefix = kind === 'postgres' ? 'holdfast.holdfast' : 'holdfast'
   const count = async (db: FreshHoldfast, rows: string) =>
     (await db.query(`select 1 from ${prefix}_${rows}`)).length

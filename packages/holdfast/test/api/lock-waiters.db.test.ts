@@ -1,7 +1,7 @@
 import pg from 'pg'
 import { describe, expect, it, vi } from 'vitest'
 import { freshHoldfast } from '../../../../test/support/fresh-holdfast.ts'
-import { storeKinds } from '../../../../test/support/stores.ts'
+import { inThisRun, storeKinds } from '../../../../test/support/stores.ts'
 import { createLocks } from '../../src/api/entries/lock.ts'
 
 const WAITERS = 300
@@ -31,7 +31,7 @@ it.each([
   },
 )
 
-describe.each(storeKinds)('a caller that waits behind others of its process, on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('a caller that waits behind others of its process, on %s', (kind) => {
   it('can time out or be aborted, and does not block later callers', async () => {
     await using db = await freshHoldfast(kind)
     await using locks = createLocks(db.hf)

@@ -2,10 +2,10 @@ import { type OwnTransaction, sql } from 'holdfast'
 import { advance } from 'holdfast/testing'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { type FreshHoldfast, freshHoldfast } from '../../../../test/support/fresh-holdfast.ts'
-import { storeKinds } from '../../../../test/support/stores.ts'
+import { inThisRun, storeKinds } from '../../../../test/support/stores.ts'
 import { failpoints } from '../../src/api/testing/failpoints.ts'
 
-describe.each(storeKinds)('once on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('once on %s', (kind) => {
   let db: FreshHoldfast
   beforeAll(async () => {
     db = await freshHoldfast(kind, { once: { retentionMs: 3_600_000 } })

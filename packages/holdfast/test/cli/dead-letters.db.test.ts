@@ -5,6 +5,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { tempFolder } from '../../../../test/support/files.ts'
 import { freshDatabase } from '../../../../test/support/postgres.ts'
 import { postgres, sqlite } from '../../../../test/support/store-engines.ts'
+import { inThisRun, storeKinds } from '../../../../test/support/stores.ts'
 import { loadSqlite } from '../../src/cli/sqlite-driver.ts'
 import { putDeadLetter } from '../../src/messaging/dead-letters/insert-dead-letter.ts'
 import { sql } from '../../src/store/sql/sql.ts'
@@ -13,7 +14,7 @@ import { holdfast, type Outcome } from './run.ts'
 
 const HOUR_MS = 3_600_000
 
-describe.each(['sqlite', 'postgres'] as const)('dead letters on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('dead letters on %s', (kind) => {
   let url: string
   let store: Store
   let close: () => Promise<void>

@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest'
 import { fence } from '../../../../test/support/on-store.ts'
-import { freshStore, storeKinds } from '../../../../test/support/stores.ts'
+import { freshStore, inThisRun, storeKinds } from '../../../../test/support/stores.ts'
 import { holdfast } from './run.ts'
 
-it.each(storeKinds)('lists and resets a fencing token that is too high, on %s', async (kind) => {
+it.each(inThisRun(storeKinds))('lists and resets a fencing token that is too high, on %s', async (kind) => {
   await using opened = await freshStore(kind)
   const fences = (...argv: string[]) =>
     holdfast(['fences', ...argv, '--store', kind === 'sqlite' ? `sqlite:${opened.at}` : opened.at])

@@ -1,11 +1,12 @@
 import { describe, expect, it } from 'vitest'
 import { locksOn } from '../../../../test/support/on-store.ts'
+import { inThisRun } from '../../../../test/support/stores.ts'
 import { until } from '../../../../test/support/wait.ts'
 import { storeLocks } from '../../src/concurrency/lock/store/store-engine.ts'
 import { stores } from '../messaging/inbox/stores.ts'
 import { holdfast } from './run.ts'
 
-describe.each(stores)('locks on $name', ({ name, open }) => {
+describe.each(inThisRun(stores))('locks on $name', ({ name, open }) => {
   it('are listed, shown and released', async () => {
     await using opened = await open()
     const url = name === 'sqlite' ? `sqlite:${opened.at}` : opened.at

@@ -1,11 +1,12 @@
 import { describe, expect, it } from 'vitest'
 import { hfOn, startReplication } from '../../../../test/support/on-store.ts'
+import { inThisRun } from '../../../../test/support/stores.ts'
 import { createReplica } from '../../src/api/replica.ts'
 import { defineCollection } from '../../src/replication/replica/collection.ts'
 import { stores } from '../messaging/inbox/stores.ts'
 import { holdfast } from './run.ts'
 
-describe.each(stores)('replicas on $name', ({ name, open }) => {
+describe.each(inThisRun(stores))('replicas on $name', ({ name, open }) => {
   it('report their staleness and their conflicts', async () => {
     await using opened = await open()
     await using other = await open()

@@ -2,14 +2,14 @@
 
 import { describe, expect, it } from 'vitest'
 import { createOutbox, startConsumer, storeQueue } from '../../../../test/support/message-engines.ts'
-import { freshStore, type StoreKind, storeKinds } from '../../../../test/support/stores.ts'
+import { freshStore, inThisRun, type StoreKind, storeKinds } from '../../../../test/support/stores.ts'
 import { until } from '../../../../test/support/wait.ts'
 import { deadLetters } from '../messaging/dead-letters/dead-letters.ts'
 import { holdfast } from './run.ts'
 
 const TIMEOUT_MS = 60_000
 
-describe.each(storeKinds)('unattended work on %s', (kind: StoreKind) => {
+describe.each(inThisRun(storeKinds))('unattended work on %s', (kind: StoreKind) => {
   it(
     'is reported at each stage of delivery until a process handles it',
     async () => {

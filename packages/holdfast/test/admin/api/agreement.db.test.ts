@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, it } from 'vitest'
-import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
+import { freshStore, inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
 import { previewRecovery } from '../../../src/admin/api/queries/two-phase.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
 import { acquireLock, readSaga, signalSaga } from '../../../src/primitives/thrift/idl.ts'
@@ -37,7 +37,7 @@ const idsOf = (items: { id: string }[]) => items.map(({ id }) => id)
 
 afterEach(() => failpoints.reset())
 
-describe.each(storeKinds)('the command line, the studio and the Thrift server on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('the command line, the studio and the Thrift server on %s', (kind) => {
   it('agree on the state of each saga and on its reason', async () => {
     await using db = await freshStore(kind)
     using ends = await frontEnds(db)

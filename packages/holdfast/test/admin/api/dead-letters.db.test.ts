@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
+import { freshStore, inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { cleanUp } from '../../../src/admin/tables/cleanup.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
@@ -7,7 +7,7 @@ import { holdfast } from '../../cli/run.ts'
 import { adminOf } from '../on-store.ts'
 import { ANN, addDeadLetter, exactly, fillDeadLetters, finish, hideCard, run } from './scene.ts'
 
-describe.each(storeKinds)('operations on dead letters on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('operations on dead letters on %s', (kind) => {
   const open = () => freshStore(kind)
 
   it('group reasons that differ only in ids, show validation errors, and report empty parts', async () => {

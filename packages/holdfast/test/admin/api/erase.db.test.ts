@@ -4,7 +4,7 @@ import { idempotent } from 'holdfast/http'
 import * as v from 'valibot'
 import { describe, expect, it, vi } from 'vitest'
 import { type FreshHoldfast, freshHoldfast } from '../../../../../test/support/fresh-holdfast.ts'
-import { storeKinds } from '../../../../../test/support/stores.ts'
+import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
 import { holdfast } from '../../cli/run.ts'
 
 const ANN = { actor: 'ann' }
@@ -20,7 +20,7 @@ const ERASED = { code: 'DATA_ERASED' }
 const retry = { maxAttempts: 1 }
 const fail = ({ street }: Person) => Promise.reject(new Error(`unknown street ${street}`))
 
-describe.each(storeKinds)('erasing on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
   /** Searches every column of every table. */
   async function columnsWith({ query }: FreshHoldfast, { street }: Person): Promise<string[]> {
     const tables = await query<{ name: string }>(

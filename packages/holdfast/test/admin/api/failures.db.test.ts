@@ -1,4 +1,5 @@
 /** What operators see of failures, and how they run the work again. Uses only the public API. */
+
 import { drizzle } from 'drizzle-orm/node-postgres'
 import { pgTable, text } from 'drizzle-orm/pg-core'
 import { HoldfastError, type SagaContext, silentLog } from 'holdfast'
@@ -6,7 +7,7 @@ import { createAdmin } from 'holdfast/admin'
 import { holdfast as onDrizzle } from 'holdfast/drizzle'
 import pg from 'pg'
 import { describe, expect, it, onTestFinished } from 'vitest'
-import { storeKinds } from '../../../../../test/support/stores.ts'
+import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
 import { freshShop, Order, record } from '../../api/messages/shop.ts'
 import { holdfast } from '../../cli/run.ts'
 import { listen } from '../studio/http.ts'
@@ -25,7 +26,7 @@ function recordingLog() {
   return { lines, log: { ...silentLog, warn, error: warn } }
 }
 
-describe.each(storeKinds)('work that gave up on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('work that gave up on %s', (kind) => {
   it('is logged, shown with its innermost cause, and runs again once with one action', async () => {
     const { lines, log } = recordingLog()
     const { hf, url } = await freshShop(kind, { log })

@@ -3,7 +3,7 @@ import { Redis } from 'ioredis'
 import { afterEach, describe, expect, it, vi } from 'vitest'
 import { createOutbox, startConsumer, storeQueue } from '../../../../../test/support/message-engines.ts'
 import { hfOn, locksOn, startReplication } from '../../../../../test/support/on-store.ts'
-import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
+import { freshStore, inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
 import { createReplica } from '../../../src/api/replica.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
 import { defineCollection } from '../../../src/replication/replica/collection.ts'
@@ -14,7 +14,7 @@ import { ANN, exactly, fill, finish, hideCard, run } from './scene.ts'
 const log = { warn() {}, error() {} }
 afterEach(() => failpoints.reset())
 
-describe.each(storeKinds)('operations on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('operations on %s', (kind) => {
   it('explain why a message waits at each stage from the outbox to the inbox', async () => {
     await using opened = await freshStore(kind)
     const { store } = opened

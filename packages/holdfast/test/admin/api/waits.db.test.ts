@@ -1,10 +1,11 @@
 /** Each wait has a reason and an action. Uses only the public API. */
+
 import { createAdmin } from 'holdfast/admin'
 import { createLocks } from 'holdfast/lock'
 import { advance } from 'holdfast/testing'
 import pg from 'pg'
 import { describe, expect, it } from 'vitest'
-import { storeKinds } from '../../../../../test/support/stores.ts'
+import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
 import { ACTIONS, READS } from '../../../src/admin/studio/protocol.ts'
 import { commandSections } from '../../../src/cli/commands.ts'
 import { freshShop, openShop, record } from '../../api/messages/shop.ts'
@@ -13,7 +14,7 @@ import { ANN } from './scene.ts'
 
 const AN_HOUR = { retry: { initialDelayMs: 3_600_000, maxDelayMs: 3_600_000 } }
 
-describe.each(storeKinds)('waits on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('waits on %s', (kind) => {
   it('retries a message that blocks its key now, or makes it a dead letter', async () => {
     const { hf, orders, effects } = await freshShop(kind)
     const broken = new Set(['a', 'b'])

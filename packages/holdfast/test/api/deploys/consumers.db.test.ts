@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { storeKinds } from '../../../../../test/support/stores.ts'
+import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { createAdmin } from '../../../src/api/entries/admin.ts'
 import { advance } from '../../../src/api/entries/testing.ts'
@@ -32,7 +32,7 @@ function setUp({ hf, orders, ...shop }: ReturnType<typeof openShop>) {
   }
 }
 
-describe.each(storeKinds)('the life cycle of a consumer on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('the life cycle of a consumer on %s', (kind) => {
   it('removes all waiting work, and a consumer that returns repeats nothing', async () => {
     const { hf, url, admin, drain, publish, effects } = setUp(await freshShop(kind))
     await publish('fails in crm')

@@ -2,7 +2,7 @@ import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import * as v from 'valibot'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { readBlocks } from '../../../../../test/docs/blocks.ts'
-import { storeKinds } from '../../../../../test/support/stores.ts'
+import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { createAdmin } from '../../../src/api/entries/admin.ts'
 import { advance, memoryBroker } from '../../../src/api/entries/testing.ts'
@@ -71,7 +71,7 @@ it("writes and reads the records of each format in the guide's examples", async 
   }
 })
 
-describe.each(storeKinds)('encode and decode on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('encode and decode on %s', (kind) => {
   it('keeps the exact bytes while a record is parked and while it is a dead letter', async () => {
     const { hf, effects } = await freshShop(kind)
     const encode = () => ({ key: BINARY, value: BINARY, headers: { bytes: BINARY } })

@@ -1,8 +1,9 @@
 /** The guarantees of the path from `publish` to the handler. */
+
 import pg from 'pg'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { keepState } from '../../../../../test/support/go-back.ts'
-import { storeKinds } from '../../../../../test/support/stores.ts'
+import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { memoryBroker } from '../../../src/api/testing/index.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
@@ -61,7 +62,7 @@ it('handles other keys of a partition while one handler is slow', async () => {
   resumed.resolve()
 })
 
-describe.each(storeKinds)('the queue on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('the queue on %s', (kind) => {
   it('parks a key with more failing messages than the prefetch, and keeps its order', async () => {
     const shop = await freshShop(kind)
     let isBroken = true

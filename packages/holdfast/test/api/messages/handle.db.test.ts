@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest'
-import { storeKinds } from '../../../../../test/support/stores.ts'
+import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
 import { freshShop, Order, record } from './shop.ts'
 
 const placed = { id: 'm1', value: JSON.stringify({ type: 'placed', data: { id: 'a', n: 5 } }) }
 
-describe.each(storeKinds)('consumer.handle on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('consumer.handle on %s', (kind) => {
   it('runs the handler once for all copies of a record, also if they arrive together', async () => {
     const { orders, effects } = await freshShop(kind)
     const ledger = orders.consumer('ledger', { placed: (tx, { n }) => record(tx, `${n}`) })

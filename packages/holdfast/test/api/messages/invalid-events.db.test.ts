@@ -1,6 +1,6 @@
 import * as v from 'valibot'
 import { describe, expect, it } from 'vitest'
-import { storeKinds } from '../../../../../test/support/stores.ts'
+import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
 import { freshShop, openShop, record } from './shop.ts'
 
 const cyclic: { self?: unknown } = {}
@@ -50,7 +50,7 @@ const INVALID: [title: string, fields: Fields, code: string, pattern: RegExp][] 
   ['a NUL in a header', { options: { headers: { 'a\0': 'b' } } }, 'PAYLOAD_INVALID', /NUL/],
 ]
 
-describe.each(storeKinds)('topic.publish on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('topic.publish on %s', (kind) => {
   it('rejects each invalid event, and rolls the transaction back', async () => {
     const { hf, orders, effects } = await freshShop(kind)
     for (const [title, fields, code, pattern] of INVALID) {

@@ -1,13 +1,13 @@
 import * as v from 'valibot'
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
-import { storeKinds } from '../../../../../test/support/stores.ts'
+import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
 import { advance } from '../../../src/api/entries/testing.ts'
 import { internalsOf } from '../../../src/api/internals.ts'
 import { sql } from '../../../src/index.ts'
 import { freshShop, Order, openShop, record } from './shop.ts'
 
-describe.each(storeKinds)('topics on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('topics on %s', (kind) => {
   it('handles the events of a key in order after a backlog, whatever their types', async () => {
     const { hf, orders } = await freshShop(kind)
     await hf.transaction(async (tx) => {

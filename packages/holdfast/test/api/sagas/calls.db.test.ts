@@ -1,6 +1,6 @@
 import * as v from 'valibot'
 import { describe, expect, expectTypeOf, it } from 'vitest'
-import { storeKinds } from '../../../../../test/support/stores.ts'
+import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
 import { sagaStep } from '../../../src/api/entries/http.ts'
 import { advance } from '../../../src/api/entries/testing.ts'
 import type { TwoPhaseCoordinator } from '../../../src/api/entries/two-phase.ts'
@@ -20,7 +20,7 @@ import { freshShop, Order, record } from '../messages/shop.ts'
 const once = { retry: { maxAttempts: 1 } }
 const fails = (s: SagaContext) => s.step('fail', () => Promise.reject(new Error('no')), once)
 
-describe.each(storeKinds)('hf.saga on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('hf.saga on %s', (kind) => {
   it('compensates committed transactions on both databases, and not one that rolled back', async () => {
     const [{ hf, effects }, other] = [await freshShop(kind), await freshShop('sqlite')]
     const book = hf.saga('book', async (s) => {

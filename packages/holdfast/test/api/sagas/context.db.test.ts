@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs'
 import { sql } from 'drizzle-orm'
 import { drizzle } from 'drizzle-orm/node-postgres'
 import { describe, expect, it, onTestFinished } from 'vitest'
-import { storeKinds } from '../../../../../test/support/stores.ts'
+import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { createAdmin } from '../../../src/api/entries/admin.ts'
 import { defineLeader } from '../../../src/api/entries/lock.ts'
@@ -21,7 +21,7 @@ const context: ContextCarrier<string> = {
 const inRequest = <T>(name: string, run: () => T): T => tenant.run(name, () => request.run(name, run))
 const current = () => `${tenant.getStore()}/${request.getStore()}`
 
-describe.each(storeKinds)('the async context on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('the async context on %s', (kind) => {
   describe.each([
     ['without a carrier', undefined, () => 'undefined/undefined'],
     ['with a carrier', context, (name: string) => `${name}/undefined`],

@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { describe, expect, it, onTestFinished } from 'vitest'
-import { type StoreKind, storeKinds } from '../../../../../test/support/stores.ts'
+import { inThisRun, type StoreKind, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { advance } from '../../../src/api/entries/testing.ts'
 import { failpoints } from '../../../src/api/testing/failpoints.ts'
@@ -38,7 +38,7 @@ function pauseAt(name: string) {
   return point
 }
 
-describe.each(storeKinds)('debounce on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('debounce on %s', (kind) => {
   it('runs the latest input of each key, one period after its last start', async () => {
     const { hf, ran, index, worker } = await setUp(kind, 10 * MINUTE, { timeoutMs: 5 * MINUTE })
     const first = await index.start(hf, 'a1')

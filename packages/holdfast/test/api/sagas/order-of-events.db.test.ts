@@ -1,7 +1,8 @@
 /** A saga sees its events in one order, wherever it is parked and however long no worker runs. */
+
 import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, it } from 'vitest'
-import { storeKinds } from '../../../../../test/support/stores.ts'
+import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { checkUpgrade, createAdmin } from '../../../src/api/entries/admin.ts'
 import { advance } from '../../../src/api/entries/testing.ts'
@@ -13,7 +14,7 @@ const quickly = { sagas: { pollIntervalMs: 10, parkDelayMs: 0 } }
 const paid = (s: SagaContext) => s.receive('paid').then(() => 'paid')
 const expired = (s: SagaContext, ms = 400) => s.sleep('deadline', ms).then(() => 'expired')
 
-describe.each(storeKinds)('the order of events on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('the order of events on %s', (kind) => {
   it.each(['step', 'transaction'] as const)(
     'pays each seller once if Promise.all of a %s is replayed',
     async (call) => {

@@ -1,6 +1,7 @@
 /** A saga reports that it was compensated only if its effects were reversed. */
+
 import { describe, expect, it } from 'vitest'
-import { storeKinds } from '../../../../../test/support/stores.ts'
+import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
 import { createAdmin } from '../../../src/api/entries/admin.ts'
 import { sagaStep } from '../../../src/api/entries/http.ts'
 import { advance } from '../../../src/api/entries/testing.ts'
@@ -17,7 +18,7 @@ const forget = (hf: Holdfast<OwnTransaction>, kind: string) =>
     tx.execute(`delete from ${kind === 'postgres' ? 'holdfast.' : ''}holdfast_idempotency_record`),
   )
 
-describe.each(storeKinds)('compensation on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('compensation on %s', (kind) => {
   it('reaches completed children and grandchildren, also after their retention', async () => {
     const { hf, effects } = await freshShop(kind)
     const brief = { retentionMs: 600_000 }

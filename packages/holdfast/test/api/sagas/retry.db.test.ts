@@ -1,10 +1,11 @@
 /** An operator's retry never repeats an effect. */
+
 import { defineSagaReplies, replyToSaga, type SagaContext, sagaHandler, silentLog } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'
 import { sagaStep } from 'holdfast/http'
 import { advance } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
-import { storeKinds } from '../../../../../test/support/stores.ts'
+import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
 import { holdfast } from '../../cli/run.ts'
 import { freshShop, record } from '../messages/shop.ts'
 
@@ -15,7 +16,7 @@ const pay = (s: SagaContext, name: string) => s.transaction(name, (tx) => record
 const hold = (s: SagaContext) =>
   s.transaction('hold', (tx) => record(tx, 'hold'), { compensate: (tx) => record(tx, 'free') })
 
-describe.each(storeKinds)('a retry on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('a retry on %s', (kind) => {
   async function scene() {
     const logged: string[] = []
     const shop = await freshShop(kind, {

@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { keepLeases } from '../../../../../test/contracts/base/keepers.ts'
 import { campaign, fence, hfOn, locksOn, startPart } from '../../../../../test/support/on-store.ts'
+import { inThisRun } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { defineLeader } from '../../../src/api/locks.ts'
 import type { Candidate, Term } from '../../../src/concurrency/lock/election.ts'
@@ -9,7 +10,7 @@ import { storeLocks } from '../../../src/concurrency/lock/store/store-engine.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { stores } from '../../messaging/inbox/stores.ts'
 
-describe.each(stores)('on $name', ({ open }) => {
+describe.each(inThisRun(stores))('on $name', ({ open }) => {
   let opened: Awaited<ReturnType<typeof open>>
   let store: Store
   beforeEach(async () => {

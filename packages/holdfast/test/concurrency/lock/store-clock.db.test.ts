@@ -1,13 +1,14 @@
 /** If the store's clock is set back, a lock must not expire before its holder's deadline. */
 
 import { describe, expect, it } from 'vitest'
+import { inThisRun } from '../../../../../test/support/stores.ts'
 import { storeLocks } from '../../../src/concurrency/lock/store/store-engine.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import { stores } from '../../messaging/inbox/stores.ts'
 
 const HOUR_MS = 3_600_000
 
-describe.each(stores)('the clock of $name is set back by an hour', ({ open }) => {
+describe.each(inThisRun(stores))('the clock of $name is set back by an hour', ({ open }) => {
   it('a lock that is acquired and renewed afterwards stays held', async () => {
     await using opened = await open()
     const { store } = opened

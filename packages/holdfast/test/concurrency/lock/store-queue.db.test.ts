@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest'
-import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
+import { freshStore, inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
 import { seededRandom } from '../../../src/api/testing/index.ts'
 import type { LockEngine, LockRequest } from '../../../src/concurrency/lock/engine.ts'
 import { storeLocks } from '../../../src/concurrency/lock/store/store-engine.ts'
@@ -7,7 +7,7 @@ import type { Store } from '../../../src/store/store.ts'
 import { type ModelEntry, ModelLock } from './model-lock.ts'
 import { AHEAD, lockAhead, passTime, request, storedHolders, TTL_MS } from './stored-lock.ts'
 
-describe.each(storeKinds)('a lock on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('a lock on %s', (kind) => {
   let opened: Awaited<ReturnType<typeof freshStore>>
   let store: Store
   /** Two engines simulate two processes. */

@@ -7,7 +7,7 @@ import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { createOutbox, storeQueue } from '../../../../../test/support/message-engines.ts'
 import { startReplication } from '../../../../../test/support/on-store.ts'
 import type { StoreAt } from '../../../../../test/support/store-at.ts'
-import { freshStore, storeKinds } from '../../../../../test/support/stores.ts'
+import { freshStore, inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { STORED_TIMES } from '../../../src/cli/doctor/future-rows.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
@@ -32,7 +32,7 @@ function advance({ clock }: Store, method: 'now' | 'monotonic', ms: number) {
   return vi.spyOn(clock, method).mockImplementation(() => read() + ms)
 }
 
-describe.each(storeKinds)('after a clock was ahead, on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('after a clock was ahead, on %s', (kind) => {
   let opened: StoreAt
   let store: Store
   beforeEach(async () => {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { createOutbox } from '../../../../../test/support/message-engines.ts'
-import { storeKinds } from '../../../../../test/support/stores.ts'
+import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
 import { directBroker } from '../../../src/messaging/broker/direct/direct-broker.ts'
 import { putDeadLetter } from '../../../src/messaging/dead-letters/insert-dead-letter.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
@@ -9,7 +9,7 @@ import { relayAll } from '../idle.ts'
 import { useStore } from '../outbox/stores.ts'
 import { deadLetters } from './dead-letters.ts'
 
-describe.each(storeKinds)('dead letters on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('dead letters on %s', (kind) => {
   let store: Store
   useStore(kind, (opened) => {
     store = opened.store

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { createOutbox, startConsumer, storeQueue } from '../../../../../test/support/message-engines.ts'
+import { inThisRun } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { memoryBroker, testMessage } from '../../../src/api/testing/index.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
@@ -26,7 +27,7 @@ function numbered(count: number, key: (i: number) => string | null, topic = 'pai
   )
 }
 
-describe.each(stores)('consumer on $name', ({ open }) => {
+describe.each(inThisRun(stores))('consumer on $name', ({ open }) => {
   it('handles each message once, in order within a key', async () => {
     await using opened = await open()
     const { store } = opened

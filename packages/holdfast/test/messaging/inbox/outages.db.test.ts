@@ -7,7 +7,7 @@ import { startConsumer } from '../../../../../test/support/message-engines.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
 import { postgres, sqlite } from '../../../../../test/support/store-engines.ts'
-import { freshStore } from '../../../../../test/support/stores.ts'
+import { freshStore, inThisRun } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { migrations } from '../../../src/admin/tables/index.ts'
 import { memoryBroker, testMessage } from '../../../src/api/testing/index.ts'
@@ -228,7 +228,7 @@ describe('a consumer with `autostart: false`', () => {
   })
 })
 
-describe.each(stores)('the log of a consumer on $name', ({ open }) => {
+describe.each(inThisRun(stores))('the log of a consumer on $name', ({ open }) => {
   it.each([
     ['a handler', { handler: () => Promise.reject(new TypeError('cannot read the total')) }],
     ['a batch handler', { batchHandler: () => Promise.reject(new TypeError('cannot read the total')) }],

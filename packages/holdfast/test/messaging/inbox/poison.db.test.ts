@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { startConsumer } from '../../../../../test/support/message-engines.ts'
+import { inThisRun } from '../../../../../test/support/stores.ts'
 import { memoryBroker, testMessage } from '../../../src/api/testing/index.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
@@ -26,7 +27,7 @@ const send = (broker: Broker, messages: readonly Message[]) =>
 const reasons = async (store: Store): Promise<string[]> =>
   (await store.query<{ reason: string }>('select reason from holdfast_dead_letter')).map((row) => row.reason)
 
-describe.each(stores)('a consumer with unusual failures on $name', ({ open }) => {
+describe.each(inThisRun(stores))('a consumer with unusual failures on $name', ({ open }) => {
   it('handles each message without an id, even if the content is equal', async () => {
     await using opened = await open()
     await using broker = memoryBroker({ partitions: 1 })

@@ -2,13 +2,13 @@
 
 import { describe, expect, it } from 'vitest'
 import { createOutbox } from '../../../../../test/support/message-engines.ts'
-import { storeKinds } from '../../../../../test/support/stores.ts'
+import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
 import { directBroker } from '../../../src/messaging/broker/direct/direct-broker.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { relayAll } from '../idle.ts'
 import { countRows, neighbor, useStore } from './stores.ts'
 
-describe.each(storeKinds)('the memory limits of a relay on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('the memory limits of a relay on %s', (kind) => {
   let store: Store
   useStore(kind, (opened) => {
     store = opened.store

@@ -3,7 +3,7 @@ import pg from 'pg'
 import { describe, expect, it } from 'vitest'
 import { createOutbox } from '../../../../../test/support/message-engines.ts'
 import { postgres } from '../../../../../test/support/store-engines.ts'
-import { storeKinds } from '../../../../../test/support/stores.ts'
+import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { directBroker } from '../../../src/messaging/broker/direct/direct-broker.ts'
 import { EncodedPayload } from '../../../src/messaging/outbox/message.ts'
@@ -13,7 +13,7 @@ import { join } from '../../store/orm/join.ts'
 import { relayAll } from '../idle.ts'
 import { countRows, openStore, useStore } from './stores.ts'
 
-describe.each(storeKinds)('publish on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('publish on %s', (kind) => {
   let store: Store
   useStore(
     kind,

@@ -3,6 +3,7 @@
 import express from 'express'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { fence, locksOn } from '../../../../../test/support/on-store.ts'
+import { inThisRun } from '../../../../../test/support/stores.ts'
 import type { ExclusiveLock } from '../../../src/concurrency/lock/held-lock.ts'
 import type { Locks } from '../../../src/concurrency/lock/locks.ts'
 import { isHoldfastError } from '../../../src/core/errors/errors.ts'
@@ -12,7 +13,7 @@ import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { stores } from '../../messaging/inbox/stores.ts'
 
-describe.each(stores)('fence on $name', ({ open }) => {
+describe.each(inThisRun(stores))('fence on $name', ({ open }) => {
   let opened: Awaited<ReturnType<typeof open>>
   let store: Store
   let locks: Locks

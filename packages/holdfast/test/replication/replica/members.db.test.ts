@@ -1,8 +1,10 @@
 /** Replicas that exchange changes only by pulls, as an application sets them up. */
+
 import { silentLog } from 'holdfast'
 import { createReplica, defineCollection } from 'holdfast/replica'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { freshHoldfast } from '../../../../../test/support/fresh-holdfast.ts'
+import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { holdfast as command } from '../../cli/run.ts'
 
@@ -11,7 +13,7 @@ interface Peer {
   readonly link: { ask(request: object): Promise<object> }
 }
 
-describe.each(['sqlite', 'postgres'] as const)('members on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('members on %s', (kind) => {
   async function open(id: string, members: string[]) {
     const opened = await freshHoldfast(kind, { log: silentLog })
     onTestFinished(() => opened[Symbol.asyncDispose]() as Promise<void>)

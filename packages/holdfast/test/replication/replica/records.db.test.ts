@@ -1,12 +1,10 @@
 import { describe, expect, it } from 'vitest'
 import { hfOn } from '../../../../../test/support/on-store.ts'
-import { freshStore, type StoreKind } from '../../../../../test/support/stores.ts'
+import { freshStore, inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { createReplica } from '../../../src/api/replica.ts'
 import { pnCounter } from '../../../src/replication/crdt/index.ts'
 import { COLLECTIONS, type Member, openSite, type Site } from './world.ts'
-
-const KINDS: readonly StoreKind[] = ['sqlite', 'postgres']
 
 /** Waits until the clock advances, so that the next write has a later stamp. */
 async function nextMillisecond(): Promise<void> {
@@ -23,7 +21,7 @@ async function exchange(...sites: readonly Site[]): Promise<void> {
   }
 }
 
-describe.each(KINDS)('a replica on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('a replica on %s', (kind) => {
   const open = (id: Member): Promise<Site> => openSite(id, kind)
 
   it('shows a remote write or deletion after the change has arrived', async () => {

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, it } from 'vitest'
 import { startReplication } from '../../../../../test/support/on-store.ts'
-import type { StoreKind } from '../../../../../test/support/stores.ts'
+import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { cleanUp } from '../../../src/admin/tables/cleanup.ts'
 import { memoryBroker } from '../../../src/api/testing/index.ts'
@@ -9,11 +9,9 @@ import { decodeContext, encodeContext } from '../../../src/replication/replica/c
 import { PRUNE_MARGIN_MS, pruneBefore } from '../../../src/replication/replica/prune.ts'
 import { openSite, type Site } from './world.ts'
 
-const KINDS: readonly StoreKind[] = ['sqlite', 'postgres']
-
 const links = (...sites: readonly Site[]) => Object.fromEntries(sites.map((site) => [site.id, site.link]))
 
-describe.each(KINDS)('a running replica on %s', (kind) => {
+describe.each(inThisRun(storeKinds))('a running replica on %s', (kind) => {
   it('sends, receives and confirms a change, and reports its staleness', async () => {
     await using berlin = await openSite('berlin', kind)
     await using oslo = await openSite('oslo', kind)

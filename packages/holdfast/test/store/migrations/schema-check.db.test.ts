@@ -5,12 +5,12 @@ import * as v from 'valibot'
 import { expect, it, onTestFinished } from 'vitest'
 import { freshHoldfast } from '../../../../../test/support/fresh-holdfast.ts'
 import { freshPool } from '../../../../../test/support/postgres.ts'
-import { storeKinds } from '../../../../../test/support/stores.ts'
+import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
 
 const ORDERS = { events: { paid: v.string() }, key: (id: string) => id }
 const REFUSED = { code: 'SCHEMA_REVISION', details: { found: 2, needed: 1 } }
 
-it.each(storeKinds)('refuses every write to tables that are too new on %s', async (kind) => {
+it.each(inThisRun(storeKinds))('refuses every write to tables that are too new on %s', async (kind) => {
   await using db = await freshHoldfast(kind)
   const prefix = kind === 'postgres' ? 'holdfast.holdfast' : 'holdfast'
   await db.query(`update ${prefix}_schema set version = 2, readable_from = 2`)

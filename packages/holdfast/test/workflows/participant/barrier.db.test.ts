@@ -2,6 +2,7 @@
 
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import type { StoreAt } from '../../../../../test/support/store-at.ts'
+import { inThisRun } from '../../../../../test/support/stores.ts'
 import { cleanUp } from '../../../src/admin/tables/cleanup.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
@@ -50,7 +51,7 @@ function useStore(open: () => Promise<StoreAt>): { readonly store: Store } {
   }
 }
 
-describe.each(stores)('on $name', ({ open }) => {
+describe.each(inThisRun(stores))('on $name', ({ open }) => {
   const opened = useStore(open)
 
   it('does not start the work if the call is aborted while it passes the barrier', async () => {

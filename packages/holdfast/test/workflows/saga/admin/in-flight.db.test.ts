@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { openSqlite } from '../../../../../../test/support/sqlite.ts'
 import { sqlite } from '../../../../../../test/support/store-engines.ts'
+import { inThisRun } from '../../../../../../test/support/stores.ts'
 import { until } from '../../../../../../test/support/wait.ts'
 import { readInFlight } from '../../../../src/admin/api/queries/sagas-in-flight.ts'
 import { judgeSagas, readSagaFacts } from '../../../../src/cli/doctor/sagas.ts'
@@ -27,7 +28,7 @@ const busy = saga('busy', (s) =>
 const levels = async (store: Store) =>
   judgeSagas(await readSagaFacts(store)).map(({ level, check }) => `${level} ${check}`)
 
-describe.each(stores)('readInFlight on $name', ({ open }) => {
+describe.each(inThisRun(stores))('readInFlight on $name', ({ open }) => {
   it('distinguishes running, unheld, overdue and stuck sagas', async () => {
     await using opened = await open()
     const { store } = opened

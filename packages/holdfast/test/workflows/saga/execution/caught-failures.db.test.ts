@@ -2,6 +2,7 @@
 
 import { createServer } from 'node:http'
 import { describe, expect, it } from 'vitest'
+import { inThisRun } from '../../../../../../test/support/stores.ts'
 import { until } from '../../../../../../test/support/wait.ts'
 import { deferred } from '../../../../src/core/time/deferred.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
@@ -18,7 +19,7 @@ const refused = (message: string) =>
   Object.assign(new Error(message), { final: true, outcome: 'not-applied' })
 const lost = { retry: { maxAttempts: 1 } }
 
-describe.each(stores)('caught failures on $name', ({ open }) => {
+describe.each(inThisRun(stores))('caught failures on $name', ({ open }) => {
   it('a caught failure is compensated before the code continues, unless compensateLater is set', async () => {
     await using opened = await open()
     const { store } = opened
@@ -120,7 +121,7 @@ describe.each(stores)('caught failures on $name', ({ open }) => {
   })
 })
 
-describe.each(stores)('ids and names on $name', ({ open }) => {
+describe.each(inThisRun(stores))('ids and names on $name', ({ open }) => {
   const charge = (other: Store) => (s: SagaContext, cents: number) =>
     s.transaction(
       'charge',
@@ -201,7 +202,7 @@ describe.each(stores)('ids and names on $name', ({ open }) => {
   })
 })
 
-describe.each(stores)('sagas that wait, on $name', ({ open }) => {
+describe.each(inThisRun(stores))('sagas that wait, on $name', ({ open }) => {
   it('a signal does not begin a delayed saga, and a cancellation ends it', async () => {
     await using opened = await open()
     const { store } = opened

@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest'
+import { inThisRun } from '../../../../../../test/support/stores.ts'
 import { until } from '../../../../../../test/support/wait.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import type { OwnTransaction } from '../../../../src/store/store.ts'
@@ -12,7 +13,7 @@ const note = (tx: OwnTransaction, id: string, what: string) =>
 
 const A_KEY = expect.stringMatching(/^[\da-f-]{36}$/)
 
-describe.each(stores)('sagas on $name', ({ open }) => {
+describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
   it('run their steps in order, pass results between steps, and return an output', async () => {
     await using opened = await open()
     const { store } = opened

@@ -1,6 +1,7 @@
 /** Tests attempts, child sagas and starts that overlap in time with other events. */
 
 import { describe, expect, it } from 'vitest'
+import { inThisRun } from '../../../../../../test/support/stores.ts'
 import { until } from '../../../../../../test/support/wait.ts'
 import { HoldfastError } from '../../../../src/core/errors/errors.ts'
 import { systemClock } from '../../../../src/core/time/clock.ts'
@@ -22,7 +23,7 @@ function replacing(store: Store, parts: Partial<Store>): Store {
   })
 }
 
-describe.each(stores)('overlapping work on $name', ({ open }) => {
+describe.each(inThisRun(stores))('overlapping work on $name', ({ open }) => {
   it('compensates an unknown outcome that the code does not await', async () => {
     await using opened = await open()
     const { store } = opened

@@ -1,6 +1,7 @@
 /** Tests invalid input and well-known pitfalls of saga implementations. */
 
 import { describe, expect, it } from 'vitest'
+import { inThisRun } from '../../../../../../test/support/stores.ts'
 import { until } from '../../../../../../test/support/wait.ts'
 import { deferred } from '../../../../src/core/time/deferred.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
@@ -10,7 +11,7 @@ import { database } from '../parts.ts'
 import { reusedStores as stores } from '../reused.ts'
 import { effectsOf, quick, startRunner } from '../stores.ts'
 
-describe.each(stores)('pitfalls on $name', ({ open }) => {
+describe.each(inThisRun(stores))('pitfalls on $name', ({ open }) => {
   it('an input that cannot be stored is rejected before any effect', async () => {
     await using opened = await open()
     const { store } = opened

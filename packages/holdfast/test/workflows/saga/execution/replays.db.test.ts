@@ -1,6 +1,7 @@
 /** A replay, even after a deploy or a fork, sees the same signals, errors and outcomes as the first run. */
 
 import { describe, expect, it } from 'vitest'
+import { inThisRun } from '../../../../../../test/support/stores.ts'
 import { until } from '../../../../../../test/support/wait.ts'
 import { checkUpgrade } from '../../../../src/workflows/saga/admin/check-upgrade.ts'
 import type { SagaContext } from '../../../../src/workflows/saga/definition.ts'
@@ -12,7 +13,7 @@ import { quick, startRunner } from '../stores.ts'
 const fail = (message: string) => () => Promise.reject(new Error(message))
 const once = { maxAttempts: 1 }
 
-describe.each(stores)('replays on $name', ({ open }) => {
+describe.each(inThisRun(stores))('replays on $name', ({ open }) => {
   it('receives a signal once if the wait has a time limit', async () => {
     await using opened = await open()
     const { store } = opened

@@ -1,6 +1,7 @@
 /** Tests which values sagas and steps accept as inputs and results. */
 
 import { describe, expect, it } from 'vitest'
+import { inThisRun } from '../../../../../../test/support/stores.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import { sagaOperations } from '../admin/operations.ts'
 import { saga } from '../engine.ts'
@@ -20,7 +21,7 @@ const BAD: readonly (readonly [what: string, value: unknown, pattern: RegExp])[]
   ['17 MB', 'x'.repeat(17_000_000), /bytes/],
 ]
 
-describe.each(stores)('values on $name', ({ open }) => {
+describe.each(inThisRun(stores))('values on $name', ({ open }) => {
   it('a step with an invalid input does not run', async () => {
     await using opened = await open()
     const { store } = opened

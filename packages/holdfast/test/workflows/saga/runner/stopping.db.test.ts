@@ -1,6 +1,7 @@
 /** Tests how cancellation, timeouts, `s.pivot`, `s.race` and runner shutdown affect a running saga. */
 
 import { describe, expect, expectTypeOf, it, vi } from 'vitest'
+import { inThisRun } from '../../../../../../test/support/stores.ts'
 import { until } from '../../../../../../test/support/wait.ts'
 import { deferred } from '../../../../src/core/time/deferred.ts'
 import type { ForwardContext, SagaContext } from '../../../../src/workflows/saga/definition.ts'
@@ -12,7 +13,7 @@ import { quick, startRunner } from '../stores.ts'
 const aborted = (signal: AbortSignal) =>
   new Promise<unknown>((resolve) => signal.addEventListener('abort', () => resolve(signal.reason)))
 
-describe.each(stores)('stopping a saga on $name', ({ open }) => {
+describe.each(inThisRun(stores))('stopping a saga on $name', ({ open }) => {
   it('does not keep the process alive for the code of a saga that has left memory', async () => {
     await using opened = await open()
     const { store } = opened
