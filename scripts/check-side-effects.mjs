@@ -19,6 +19,7 @@ const TIMING_FOLDERS = /^(core|primitives\/worker|api\/testing)\//
 const TIMING_FILES = {
   'store/transaction/run-transaction.ts': 'retries one transaction',
   'store/migrations/migration-runner.ts': 'retries one step of a migration',
+  'primitives/callback/run-application-code.ts': 'pings transactions while their callbacks run',
   'store/engine/deadline.ts': 'limits one transaction',
   'store/sqlite/sqlite-join.ts': 'waits for the end of one transaction',
   'api/adapter/from-adapter.ts': 'waits for the end of one transaction',

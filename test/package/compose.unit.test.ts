@@ -11,7 +11,8 @@ it('compose.yaml publishes the ports that `services --docker` prints, on loopbac
     ...read('scripts/services.ts').matchAll(/^ {2}([A-Z]+): '[^']*127\.0\.0\.1:(\d+)[^']*',$/gm),
   ]
   expect(printed.length).toBe(7)
-  expect(published.map(([, name, ports]) => [name?.toUpperCase(), ports])).toEqual(
-    printed.map(([, name, port]) => [name, `127.0.0.1:${port}:${port}`]),
-  )
+  expect(published.map(([, name, ports]) => [name?.toUpperCase(), ports])).toEqual([
+    ...printed.map(([, name, port]) => [name, `127.0.0.1:${port}:${port}`]),
+    ['CITUS', '127.0.0.1:9700-9702:9700-9702'], // it starts only with its profile
+  ])
 })

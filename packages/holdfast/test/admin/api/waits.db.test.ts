@@ -131,6 +131,7 @@ it('offers every read and action in the studio and on the command line', async (
   const { hf } = await freshShop('sqlite')
   expect(Object.keys(createAdmin(hf)).sort()).toEqual([...READS, 'run', 'plan', 'act'].sort())
   const renamed: Record<string, string> = {
+    'data.erase': 'erase',
     'sagas.skip': 'sagas skip-step',
     'sagas.compensate': 'sagas force-compensate',
   }

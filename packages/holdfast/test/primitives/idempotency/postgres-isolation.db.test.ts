@@ -122,6 +122,6 @@ describe('idempotency records under a lease on PostgreSQL', () => {
     await query('commit')
     client.release()
     expect(texts).toHaveLength(1)
-    expect(texts[0]).toMatch(/insert into.*for key share.*on conflict do nothing/s)
+    expect(texts[0]).toMatch(/insert into.*for key share.*on conflict \(scope, id, phase\) do nothing/s)
   })
 })

@@ -85,7 +85,7 @@ function required(header: (name: string) => string | undefined, name: string): s
 }
 
 /** Percent-encodes `%` and all characters that are not visible ASCII. */
-export function encodeHeader(text: string): string {
+function encodeHeader(text: string): string {
   return text.replaceAll(/[^\x21-\x24\x26-\x7e]+/gu, encodeURIComponent)
 }
 
