@@ -64,7 +64,7 @@ export const statusCommand: Command = {
     }
     return withEveryStore(
       invocation,
-      async ({ store, label }) => {
+      async ({ store, label, shard }) => {
         const rates = overMs === undefined ? undefined : await measureRates(store, overMs)
         const found = await readStatus(store)
         // Report dropped tables, so that the operator does not mistake them for an unused feature.
@@ -75,7 +75,12 @@ export const statusCommand: Command = {
           text: [
             label,
             '',
-            ...printStatus(found, { rates, problems, withLeases: hasFlag(invocation, 'leases') }),
+            ...printStatus(found, {
+              rates,
+              problems,
+              shard: shard?.name,
+              withLeases: hasFlag(invocation, 'leases'),
+            }),
           ],
           data: { store: label, ...found, ...(rates && { rates }), ok: problems.length === 0, problems },
         }

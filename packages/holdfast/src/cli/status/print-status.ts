@@ -11,17 +11,19 @@ interface StatusExtras {
   /** The limits that are exceeded. */
   readonly problems?: readonly string[]
   readonly withLeases?: boolean
+  /** The store of `createShards`, which an advised command needs. */
+  readonly shard?: string | undefined
 }
 
 /** Prints what needs an operator first, and the figures after it. */
 export function printStatus(
   status: Status,
-  { rates, problems = [], withLeases }: StatusExtras = {},
+  { rates, problems = [], withLeases, shard }: StatusExtras = {},
 ): string[] {
   const { outboxes, queueGroups, retried, leases, twoPhase, prepared } = status
   const sections = [
     problems.map((text) => `PROBLEM: ${text}`),
-    printGaveUp(status.gaveUp),
+    printGaveUp(status.gaveUp, shard === undefined ? '' : ` --shard ${shard}`),
     warningsOf(status).map((text) => `WARNING: ${text}`),
     section(
       'outbox: empty',
@@ -71,7 +73,7 @@ export function printStatus(
 
 const GROUPS_SHOWN = 10
 
-function printGaveUp(groups: Status['gaveUp']): string[] {
+function printGaveUp(groups: Status['gaveUp'], store: string): string[] {
   if (groups.length === 0) return ['OK: nothing gave up']
   return [
     ...groups
@@ -79,7 +81,7 @@ function printGaveUp(groups: Status['gaveUp']): string[] {
       .flatMap(({ kind, name, cause, reason, count, oldestAgeMs }) => [
         `GAVE UP: ${plural(count.value, kind === 'sagas' ? 'saga' : 'dead letter')} of "${name}", the oldest ${printAge(oldestAgeMs)} old`,
         `  ${truncateToLine(reason, 300)}`,
-        `  after a fix: holdfast retry --cause ${cause}`,
+        `  after a fix: holdfast retry${store} --cause ${cause}`,
       ]),
     ...(groups.length > GROUPS_SHOWN ? [`and ${groups.length - GROUPS_SHOWN} more groups; see --json`] : []),
   ]
