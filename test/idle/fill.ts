@@ -10,7 +10,15 @@ const TOMORROW = `${NOW} + 86400000`
 const oneOf = (...values: string[]): string => `(array[${values.join(', ')}])[1 + i % ${values.length}]`
 
 /** These tables describe the database and its configuration, and do not grow with the work. */
-const FIXED = ['schema', 'queue_head', 'replica_member', 'two_phase_log', 'history']
+const FIXED = [
+  'schema',
+  'queue_head',
+  'outbox_floor',
+  'heartbeat',
+  'replica_member',
+  'two_phase_log',
+  'history',
+]
 const LOG_ID = '(select id from holdfast.holdfast_two_phase_log)'
 
 /** The SQL for a column of row `i`, by `table.column` or by `column`. The rows belong to the worker's own work. */

@@ -1,5 +1,6 @@
 import type { Clock } from '../../../packages/holdfast/src/core/time/clock.ts'
 import { acquireLease } from '../../../packages/holdfast/src/primitives/lease/acquire.ts'
+import { leaseEnd } from '../../../packages/holdfast/src/primitives/lease/heartbeat.ts'
 import type { Lease } from '../../../packages/holdfast/src/primitives/lease/lease.ts'
 import { sql } from '../../../packages/holdfast/src/store/sql/sql.ts'
 import type { Store } from '../../../packages/holdfast/src/store/store.ts'
@@ -19,5 +20,7 @@ export function acquire(at: Store, owner: string, name = 'n', ttlMs = 60_000): P
 
 /** Moves the expiry of every lease as if `ms` had passed on the store's clock. */
 export function passTime(store: Store, ms: number): Promise<number> {
-  return store.execute(sql`update ${store.table('lease')} set until_ms = until_ms - ${ms}`)
+  return store.execute(
+    sql`update ${store.table('lease')} set until_ms = ${leaseEnd(store)} - ${ms}, heartbeat = null`,
+  )
 }

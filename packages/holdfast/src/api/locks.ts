@@ -31,8 +31,8 @@ export interface CreateLocksOptions {
   readonly engine?: LockEngine | undefined
   /**
    * PostgreSQL: opens a client for LISTEN, so that waiters learn immediately of releases in other processes.
-   * Without it they poll at least every 200 ms. Set it in all processes or in none, because only processes with this
-   * option send notifications. The client must bypass transaction-pooling proxies.
+   * Without it they poll during their first 400 ms, and then use the pool's listener. Set it in all processes or
+   * in none. The client must bypass transaction-pooling proxies.
    */
   readonly listen?: OpenListenClient
   /**

@@ -73,7 +73,7 @@ export class WorkerRun {
     })
     const others = new Map<string, Background>()
     if (options.sagas.sagas.length > 0) {
-      const forDrain = pick({ pollIntervalMs: DRAIN_POLL_MS, parkDelayMs: 0 })
+      const forDrain = pick({ pollIntervalMs: DRAIN_POLL_MS, parkDelayMs: 0, isDrain })
       this.#sagas = new SagaRunner(store, { ...options.sagas, ...forDrain, log })
       others.set('sagas', this.#sagas)
     }

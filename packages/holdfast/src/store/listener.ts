@@ -1,10 +1,8 @@
-import { createHash } from 'node:crypto'
 import { HoldfastError } from '../core/errors/errors.ts'
 import { backoffMs } from '../core/time/backoff.ts'
 import type { Clock } from '../core/time/clock.ts'
 import { deferred } from '../core/time/deferred.ts'
 import type { ListenClient, OpenListenClient } from './engine/listen-client.ts'
-import type { Store } from './store.ts'
 
 export type { ListenClient, OpenListenClient }
 
@@ -36,15 +34,6 @@ const CHECK_EVERY_MS = 15_000
 const REPLY_TIMEOUT_MS = 5_000
 
 const DEAF_MS = 600_000
-/** The maximum length of a channel name. NOTIFY rejects longer names, and LISTEN truncates them. */
-const CHANNEL_BYTES_MAX = 63
-
-/** Returns the notification channel for `name` in one of Holdfast's tables. Long names are hashed. */
-export function channelOf(store: Store, table: string, name: string): string {
-  const channel = `${store.tableName(table)}/${name}`
-  if (Buffer.byteLength(channel) <= CHANNEL_BYTES_MAX) return channel
-  return `holdfast_${table}/${createHash('sha256').update(channel).digest('hex').slice(0, 40)}`
-}
 
 /** Receives notifications from other processes on a dedicated connection. Reconnects after a failure. */
 export class NotificationListener {

@@ -21,6 +21,7 @@ interface StoredTimes {
 
 export const STORED_TIMES: Readonly<Record<string, StoredTimes>> = {
   lease: { key: ['scope', 'name'], near: ['until_ms'], ttl: 'ttl_ms' },
+  heartbeat: { key: ['id'], near: ['until_ms'], ttl: 'ttl_ms' },
   lock: { key: ['name'], past: ['changed_ms'] },
   idempotency_record: { key: ['scope', 'id'], past: ['recorded_at_ms'] },
   outbox: { key: ['message_id'], past: ['published_at_ms'] },

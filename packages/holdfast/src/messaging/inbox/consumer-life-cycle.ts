@@ -7,6 +7,8 @@
  * Invariant: the group of a name never changes. A process inserts the row of its name before it handles an
  * event, so the primary key decides between that process and a concurrent rename.
  */
+
+import { isLeased } from '../../primitives/lease/heartbeat.ts'
 import { PAUSED } from '../../primitives/lease/pause.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
@@ -72,10 +74,11 @@ export async function renameConsumer(
 }
 
 /** The FROM and WHERE clauses for each kind of row that `removeConsumer` looks at. */
-export function rowsOfConsumer({ table, dialect }: Store, { topic, group }: GroupName) {
+export function rowsOfConsumer(store: Store, { topic, group }: GroupName) {
+  const { table } = store
   const [source, scope] = [`inbox/${group}`, `inbox/${group}/${topic}`]
   return {
-    held: sql`${table('lease')} where scope in (${scope}, ${`${scope}/members`}) and until_ms > ${dialect.nowMs}`,
+    held: sql`${table('lease')} where scope in (${scope}, ${`${scope}/members`}) and ${isLeased(store)}`,
     queued: sql`${table('queue_pending')} where group_id = (select id from ${table('queue_group')} where topic = ${topic} and group_name = ${group})`,
     parked: sql`${table('inbox_parked')} where scope = ${source} and topic = ${topic}`,
     dead: sql`${table('dead_letter')} where source = ${source} and topic = ${topic}`,

@@ -1,13 +1,13 @@
 import { CONTEXT_HEADER, captureContext } from '../../core/context/carrier.ts'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import type { Log } from '../../core/diagnostics/log.ts'
+import { Announcer } from '../../store/notifications.ts'
 import { wakeAfter } from '../../store/orm/call-in.ts'
 import type { Sql } from '../../store/sql/sql.ts'
 import type { Flush, Store, Transaction } from '../../store/store.ts'
 import { JoinedScope } from '../../store/transaction/joined-scope.ts'
 import { execute, query, runSteps, type Steps, wait } from '../../store/transaction/steps.ts'
 import { expectAtRelays, wakeRelays } from '../local-relays.ts'
-import { Announcer } from './announcements.ts'
 import { createRow } from './create-row.ts'
 import { type OutboundMessage, type OutboxOptions, type OutboxRow, prepareMessage } from './message.ts'
 import { insertLater, insertMessages, insertOne } from './publish-statements.ts'
@@ -32,7 +32,7 @@ export class Outbox {
     this.name = name
     this.store = store
     this.#options = { name, maxPayloadBytes }
-    this.#announcer = new Announcer(store, log)
+    this.#announcer = new Announcer(store, 'messages', log)
   }
 
   /**

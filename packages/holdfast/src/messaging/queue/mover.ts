@@ -21,8 +21,9 @@ interface MoverOptions {
 /**
  * Takes the place of the relay while the queue in the database is the route. The queue's loop does the work.
  *
- * Any process may move, so a mover leases no partitions. It only joins the outbox's members, which tells
- * `holdfast status` and workers with a broker that it runs. Returns the part without starting it.
+ * Any process may move, so a mover leases no partitions. Its one lease only decides whom a commit wakes. It also
+ * joins the outbox's members, which tells `holdfast status` and workers with a broker that it runs.
+ * Returns the part without starting it.
  */
 export function createMover(
   store: Store,
@@ -31,11 +32,9 @@ export function createMover(
 ): Background {
   const member = {
     scope: outboxSource(outbox),
-    names: [],
     owner: uniqueOwner(owner),
     ttlMs,
     drainTimeoutMs: 0,
-    onGained() {},
   }
   const about = {
     name: 'relay',
@@ -52,11 +51,19 @@ export function createMover(
       else if (error !== undefined) moving.failed(error)
       else if (moving.failures > 0) moving.succeeded()
     }
-    const leave = addRelay(store, outbox, queue.setMover({ outbox, report }))
+    const mover = { outbox, report, isLeading: false }
+    const loop = queue.setMover(mover)
+    const leave = addRelay(store, outbox, loop)
+    const lead = (isLeading: boolean) => () => {
+      mover.isLeading = isLeading
+      if (isLeading) loop.wake()
+    }
+    const names = loop.isListening && store.dialect.notify !== undefined ? ['mover'] : []
+    const leases = { ...member, names, onGained: lead(true), onLost: lead(false) }
     try {
       await runTogether(
         life,
-        (inner) => new KeptLeases(inner, store, member).run(),
+        (inner) => new KeptLeases(inner, store, leases).run(),
         ({ stopping }) => Promise.race([failed.promise, aborted(stopping)]),
       )
     } finally {

@@ -8,6 +8,10 @@
  * - as a poll. Polls find the messages of publishers that do not notify, or whose notifications do not arrive.
  *   While polls find such messages, their interval shrinks to `minPollIntervalMs`.
  *
+ * A commit wakes only the leading mover. The notice of its move names the subscriptions with new messages, and
+ * only those read. It also has the range of offsets, so that a missed notice shows as a gap. Other movers step in
+ * when they poll and have heard of no move, so no message waits for the leader's lease to expire.
+ *
  * If a step fails or finds that the store has lost commits, all subscriptions end. New subscriptions start at
  * their first pending row.
  */
@@ -18,11 +22,13 @@ import { backoffMs } from '../../core/time/backoff.ts'
 import { PollInterval } from '../../core/time/poll-interval.ts'
 import { Wakeup } from '../../core/time/wakeup.ts'
 import { type Life, RETRY_BACKOFF } from '../../primitives/worker/background.ts'
+import type { Listening } from '../../store/notifications.ts'
 import { replanned } from '../../store/sql/replanned.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import type { LocalRelay } from '../local-relays.ts'
 import { listenForCommits, QUEUE_NOTICE } from '../outbox/announcements.ts'
+import { FULL_CHECK_MS } from '../outbox/floor.ts'
 import { moveDue } from '../outbox/relay/due-work.ts'
 import { type DueTimes, readDueTimes } from '../outbox/relay/relay-statements.ts'
 import { OUTBOX_PARTITIONS } from '../outbox/tables.ts'
@@ -35,6 +41,10 @@ const PACE_MS = 10
 const BUSY_FROM = 4
 /** The interval between checks. It is shorter than the idle poll, so that each of those is a check. */
 const CHECK_MS = 900
+/** A check raises the floors of the outbox, so it also follows after this many moved messages. */
+const CHECK_MESSAGES = 256
+/** The notice of a move: its first offset, the next offset, the place of the head, and the subscriptions. */
+const MOVED = /^queue \S+ (\d{1,18}) (\d{1,18}) (\(\d{1,9},\d{1,4}\)) (.*)$/
 const PARTITIONS = Array.from({ length: OUTBOX_PARTITIONS }, (_, i) => i)
 
 export interface LoopOptions {
@@ -47,18 +57,27 @@ export interface LoopOptions {
 /** Makes the loop move an outbox. `report` receives the error of each step, or undefined. */
 export interface Mover {
   readonly outbox: string
+  isLeading: boolean
   report(error: unknown): void
 }
 
 export class QueueLoop implements LocalRelay {
   readonly subscriptions = new Set<QueueSubscription>()
-  /** The payload of this loop's notifications, which it ignores itself. */
+  /** The beginning of this loop's notifications, which it ignores itself. */
   readonly sender = `${QUEUE_NOTICE}${randomUUID()}`
   mover: Mover | undefined
   readonly #store: Store
   readonly #options: LoopOptions
   readonly #wakeup = new Wakeup()
   #tail: StepRequest['tail']
+  #head: StepRequest['head'] = { offset: '-1', place: null }
+  #era: string | undefined
+  #listener: Listening | undefined
+  #isSearchDue = true
+  #isMoveDue = true
+  #heardOfMoveAtMs = Number.NEGATIVE_INFINITY
+  #movedSinceCheck = 0
+  #fullCheckAtMs = 0
   #isWoken = true
   #wokenAtMs = 0
   #checkAtMs = 0
@@ -74,12 +93,54 @@ export class QueueLoop implements LocalRelay {
 
   expect(): void {}
 
-  /** Requests a step. Without `partitions`, the step also looks for delayed messages and lost commits. */
+  get isListening(): boolean {
+    return this.#options.isListening
+  }
+
+  /**
+   * Requests a move, or returns false if that is left to another process. Without `partitions`, the step also
+   * looks for delayed messages and lost commits.
+   */
   wake(partitions?: readonly number[]): boolean {
     if (partitions === undefined) this.#checkAtMs = 0
+    else if (this.#isFollowing) return false
+    this.#isMoveDue = true
+    this.#requestStep()
+    return !this.#isFollowing
+  }
+
+  /** Requests a step that finds the new messages of all subscriptions. */
+  search(): void {
+    this.#isSearchDue = true
+    this.#requestStep()
+  }
+
+  get #isFollowing(): boolean {
+    return this.#listener?.working === true && !this.mover?.isLeading
+  }
+
+  #requestStep(): void {
     if (!this.#isWoken) this.#wakeup.notify()
     this.#isWoken = true
-    return true
+  }
+
+  #onNotice(notice: string | undefined): void {
+    if (notice === undefined) this.wake()
+    else if (notice.startsWith(this.sender)) return
+    else if (notice.startsWith(QUEUE_NOTICE)) this.#onAppended(notice)
+    else if (!this.#isFollowing) this.wake(notice ? PARTITIONS : undefined)
+  }
+
+  #onAppended(notice: string): void {
+    const [, first, offset = '', place = null, names] = MOVED.exec(notice) ?? []
+    this.#head = { offset: first === this.#head.offset ? offset : this.#head.offset, place }
+    if (names !== undefined) this.#heardOfMoveAtMs = this.#store.clock.monotonic()
+    const named = new Set(names?.split(','))
+    for (const subscription of this.subscriptions) {
+      if (names !== undefined && !named.has(subscription.name)) continue
+      subscription.isAnnounced = true
+      this.#requestStep()
+    }
   }
 
   /** Makes the loop look at its subscriptions again. */
@@ -89,10 +150,12 @@ export class QueueLoop implements LocalRelay {
 
   async run({ clock, stopping, aborting, log }: Life): Promise<void> {
     const { minPollIntervalMs: minMs, maxPollIntervalMs: maxMs, isListening } = this.#options
-    const onNotification = (payload: string | undefined) =>
-      payload === this.sender || this.wake(payload ? PARTITIONS : undefined)
-    const listener = isListening ? listenForCommits(this.#store, log, onNotification) : undefined
-    listener?.start()
+    const listener = isListening
+      ? listenForCommits(this.#store, log, (notice) => this.#onNotice(notice))
+      : undefined
+    this.#listener = listener
+    this.#era = undefined
+    this.#checkAtMs = 0
     const polls = new PollInterval()
     let [pausedUntilMs, failures, isMore] = [0, 0, false]
     while (!stopping.aborted) {
@@ -108,7 +171,7 @@ export class QueueLoop implements LocalRelay {
       const isPoll = !isBacklog && !this.#isWoken
       if (this.#isWoken) this.#wokenAtMs = nowMs
       this.#isWoken = false
-      const result = await this.#step(nowMs, aborting)
+      const result = await this.#step(nowMs, isPoll, aborting)
       failures = result === undefined ? failures + 1 : 0
       isMore = result?.isMore === true
       const found = result?.found ?? 0
@@ -116,7 +179,7 @@ export class QueueLoop implements LocalRelay {
       // A poll can be just ahead of a notification. That is no reason to poll faster.
       const isAnnounced = listener?.working && (this.#isWoken || nowMs - this.#wokenAtMs < maxMs)
       polls.recordPoll(isPoll && found > 0 && !isAnnounced, clock.monotonic(), {
-        minMs,
+        minMs: this.mover !== undefined && this.#isFollowing ? maxMs : minMs,
         maxMs,
       })
       // SQLite is synchronous, so a backlog would otherwise block timers and requests.
@@ -133,19 +196,24 @@ export class QueueLoop implements LocalRelay {
   }
 
   /** Returns undefined after a failure. */
-  async #step(nowMs: number, signal: AbortSignal): Promise<{ found: number; isMore: boolean } | undefined> {
-    const { mover, sender } = this
+  async #step(
+    nowMs: number,
+    isPoll: boolean,
+    signal: AbortSignal,
+  ): Promise<{ found: number; isMore: boolean } | undefined> {
+    const { mover } = this
     const subscriptions = [...this.subscriptions]
     try {
       if (nowMs + 1 >= this.#dueAtMs) await this.#moveDelayed(signal)
-      const isCheck = nowMs >= this.#checkAtMs
-      if (isCheck) this.#checkAtMs = nowMs + CHECK_MS
-      const positions = subscriptions.map(({ position }) => position)
-      const request = { outbox: mover?.outbox ?? null, sender, isCheck, tail: this.#tail, positions }
-      if (mover !== undefined) await failpoint('queue.move.before')
+      const request = this.#nextRequest(subscriptions, nowMs, isPoll)
+      if (request.outbox !== null) await failpoint('queue.move.before')
       const [summary, ...rows] = await step(this.#store, request, { signal })
       if (summary.moved) await failpoint('queue.move.after')
-      if (summary.is_lost) this.#fail(subscriptions, queueDataLost())
+      const era = this.#era
+      this.#era = summary.era ?? era
+      if (request.isFull) this.#fullCheckAtMs = nowMs + FULL_CHECK_MS
+      if (summary.is_lost || (era !== undefined && era !== this.#era))
+        this.#fail(subscriptions, queueDataLost())
       else this.#deliver(subscriptions, request, rows)
       this.#plan(summary)
       mover?.report(summary.route === null ? undefined : otherRoute(summary.route))
@@ -153,28 +221,52 @@ export class QueueLoop implements LocalRelay {
     } catch (error) {
       if (signal.aborted) return undefined
       this.#fail([...this.subscriptions], error)
+      this.#era = undefined
       this.wake()
       mover?.report(error)
       return undefined
     }
   }
 
-  #plan({ moved, due_ms }: StepSummary): void {
+  #nextRequest(subscriptions: readonly QueueSubscription[], nowMs: number, isPoll: boolean): StepRequest {
+    const isCheck = nowMs >= this.#checkAtMs || this.#movedSinceCheck >= CHECK_MESSAGES
+    if (isCheck) [this.#checkAtMs, this.#movedSinceCheck] = [nowMs + CHECK_MS, 0]
+    const isFull = isCheck && nowMs >= this.#fullCheckAtMs
+    const isUnattended = (isPoll || isCheck) && nowMs - this.#heardOfMoveAtMs >= CHECK_MS
+    const moves = !this.#isFollowing || this.#isMoveDue || isUnattended
+    const isSearch = this.#isSearchDue || isPoll || isCheck || !this.#listener?.working
+    const positions = subscriptions.map(({ position }) => position)
+    for (const subscription of subscriptions) subscription.isAnnounced = false
+    this.#isSearchDue = this.#isMoveDue = false
+    const head = isFull ? { ...this.#head, offset: '-1' } : this.#head
+    const outbox = moves ? (this.mover?.outbox ?? null) : null
+    return { outbox, sender: this.sender, isSearch, isCheck, isFull, head, tail: this.#tail, positions }
+  }
+
+  #plan({ moved, is_more, due_ms, end_offset, head_place = null }: StepSummary): void {
     if (moved === null) this.#isWoken = true // the other mover may have missed the latest commits
+    if (moved === null || is_more) this.#isMoveDue = true
+    this.#movedSinceCheck += moved ?? 0
+    if (end_offset != null) this.#head = { offset: String(end_offset), place: head_place }
     if (due_ms !== null) this.#dueAtMs = this.#store.clock.monotonic() + Number(due_ms)
   }
 
-  #deliver(subscriptions: readonly QueueSubscription[], { positions }: StepRequest, rows: LogRow[]): void {
+  #deliver(
+    subscriptions: readonly QueueSubscription[],
+    { positions, tail }: StepRequest,
+    rows: LogRow[],
+  ): void {
     const found = subscriptions.map((): LogRow[] => [])
     for (const row of rows) found[Number(row.subscription) - 1]?.push(row)
-    for (const [i, { topic, limit }] of positions.entries()) {
+    for (const [i, position] of positions.entries()) {
+      const { topic } = position
       const own = found[i] as LogRow[]
       for (const row of own) {
         const offset = BigInt(row.log_offset)
         if (offset > (this.#tail?.offset ?? -1n))
           this.#tail = { topic, offset, appendedAtMs: row.appended_at_ms }
       }
-      subscriptions[i]?.accept(own, limit)
+      subscriptions[i]?.accept(own, position, tail?.offset)
     }
   }
 
@@ -187,6 +279,7 @@ export class QueueLoop implements LocalRelay {
   async #moveDelayed(signal: AbortSignal): Promise<void> {
     this.#dueAtMs = Number.POSITIVE_INFINITY
     this.#checkAtMs = 0
+    this.#isMoveDue = true
     const name = this.mover?.outbox
     if (name === undefined) return
     for (const { partition_no, delayed_ms } of await this.#store.read<DueTimes>(

@@ -14,10 +14,12 @@
  */
 
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { isLeased } from '../../primitives/lease/heartbeat.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import type { Broker } from '../broker/broker.ts'
 import { outboxSource } from '../dead-letters/source.ts'
+import { dropFloors } from '../outbox/floor.ts'
 import { MOVED_COLUMNS } from '../outbox/relay/relay-statements.ts'
 
 /** Returns the name of the broker that carries the messages, or null for the queue in the database. */
@@ -37,7 +39,7 @@ export function otherRoute(broker: string): HoldfastError {
 export async function hasRelay(store: Store, outbox: string): Promise<boolean> {
   const rows = await store.read(
     sql`select 1 as found from ${store.table('lease')}
-      where scope = ${`${outboxSource(outbox)}/members`} and until_ms > ${store.dialect.nowMs} limit 1`,
+      where scope = ${`${outboxSource(outbox)}/members`} and ${isLeased(store)} limit 1`,
   )
   return rows.length > 0
 }
@@ -77,6 +79,7 @@ export async function resetRoute(store: Store): Promise<void> {
   const overriding = sql.raw(dialect.name === 'postgres' ? ' overriding system value' : '')
   await store.transaction(
     async (tx) => {
+      await dropFloors(tx)
       await tx.execute(sql`update ${table('queue_head')} set broker = null`)
       // A message in the outbox may have reached the broker too, so consumers must check for its duplicate.
       await tx.execute(sql`update ${table('outbox')} set has_random_id = 0`)

@@ -6,12 +6,12 @@
  * so a step reports `isLost` in two cases:
  * - The newest delivered message (the tail) is no longer in the log. Offsets may have been reused.
  * - A partition has more pending rows up to the position than the subscription holds. Finished messages have
- *   come back. This needs more reading, so only a check does it.
+ *   come back. This needs more reading, so only a full check does it. Other checks return the `era`.
  */
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
+import { addressOf } from '../../store/notifications.ts'
 import { type SqlValue, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
-import { messageChannel } from '../outbox/announcements.ts'
 import { MOVE_MAX, READ_BYTES_MAX } from './functions.ts'
 import { addPending, reserveOffsets } from './log.ts'
 
@@ -25,14 +25,21 @@ export interface ReadPosition {
   readonly limit: number
   /** The number of delivered messages that may still have a pending row. */
   readonly held: number
+  /** False if the subscription has read all of its messages before `head.offset`. */
+  readonly isWanted: boolean
 }
 
 export interface StepRequest {
   /** The name of the outbox from which to move, if any. */
   readonly outbox: string | null
-  /** The payload of the notification that announces a move. */
+  /** The beginning of the notice that announces a move. */
   readonly sender: string
+  /** If true, all subscriptions read unless the log still ends at `head.offset`. A move checks that anyway. */
+  readonly isSearch: boolean
   readonly isCheck: boolean
+  readonly isFull: boolean
+  /** The end of the log as far as this process has followed it, and the last known `ctid` of the head's row. */
+  readonly head: { readonly offset: string; readonly place: string | null }
   readonly tail:
     | { readonly topic: string; readonly offset: bigint; readonly appendedAtMs: SqlValue }
     | undefined
@@ -63,6 +70,11 @@ export interface StepSummary {
   readonly due_ms: SqlValue
   /** The broker that has replaced the queue. Nothing is moved then. */
   readonly route: string | null
+  /** PostgreSQL, in a check: changes whenever the store may have lost commits. */
+  readonly era?: string | null
+  /** PostgreSQL, in a move or a search: the values for the next request's `head`. */
+  readonly end_offset?: SqlValue
+  readonly head_place?: string | null
 }
 
 type Step = readonly [StepSummary, ...LogRow[]]
@@ -73,14 +85,15 @@ export function step(store: Store, request: StepRequest, limits: Limits): Promis
 }
 
 async function callStep(store: Store, request: StepRequest, limits: Limits): Promise<Step> {
-  const { outbox, sender, isCheck, tail, positions } = request
+  const { outbox, sender, isSearch, isCheck, isFull, head, tail, positions } = request
   const list = (name: Exclude<keyof ReadPosition, 'topic'>) => `{${positions.map((at) => at[name])}}`
   const rows = await store.autocommit(
-    sql`select subscription, moved, is_more, is_lost, due_ms, route, log_offset, appended_at_ms, published_at_ms, has_random_id, message_id, message_key, payload, headers, bytes
-      from ${store.table('queue_step')}(${outbox}::text, ${messageChannel(store)}::text, ${sender}::text, ${store.dialect.nowMs}, ${isCheck}::boolean,
+    sql`select subscription, moved, is_more, is_lost, due_ms, route, era, end_offset::text, head_place, log_offset, appended_at_ms, published_at_ms, has_random_id, message_id, message_key, payload, headers, bytes
+      from ${store.table('queue_step')}(${outbox}::text, ${addressOf(store, 'messages') + sender}::text, ${store.dialect.nowMs},
+        ${isSearch}::boolean, ${isCheck}::boolean, ${isFull}::boolean, ${head.offset}::text::bigint, ${head.place}::text,
         ${tail?.topic ?? null}::text, ${tail?.offset ?? null}::bigint, ${tail?.appendedAtMs ?? null}::bigint,
         ${list('groupId')}::text::bigint[], ${list('partition')}::text::integer[], ${positions.map((at) => at.topic)}::text[],
-        ${list('after')}::text::bigint[], ${list('limit')}::text::integer[], ${list('held')}::text::integer[])`,
+        ${list('after')}::text::bigint[], ${list('limit')}::text::integer[], ${list('held')}::text::integer[], ${list('isWanted')}::text::boolean[])`,
     limits,
   )
   return rows as unknown as Step

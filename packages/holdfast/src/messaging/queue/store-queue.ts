@@ -13,11 +13,11 @@ import {
 import { type Background, background } from '../../primitives/worker/background.ts'
 import { every } from '../../primitives/worker/every.ts'
 import { runTogether } from '../../primitives/worker/run-together.ts'
+import { Announcer } from '../../store/notifications.ts'
 import type { Store } from '../../store/store.ts'
 import type { Broker, PublishResult } from '../broker/broker.ts'
 import { checkSubscription } from '../broker/check.ts'
 import { BrokerLifecycle } from '../broker/lifecycle.ts'
-import { Announcer } from '../outbox/announcements.ts'
 import { registerGroup } from './log.ts'
 import { OriginVerifier } from './origin-verifier.ts'
 import { publishBatch } from './publish.ts'
@@ -112,7 +112,7 @@ export function createQueue(store: Store, options: ResolvedQueueOptions): Worker
   const { use, partitions, source, publishTimeoutMs: timeoutMs, sweepIntervalMs, log } = options
   const target = { store, origins: new OriginVerifier(store), source, timeoutMs }
   const loop = new QueueLoop(store, { ...options, isListening: use !== 'drain' })
-  const announcer = new Announcer(store, log)
+  const announcer = new Announcer(store, 'messages', log)
   const lifecycle = new BrokerLifecycle<QueueSubscription>('store-queue')
   /** Runs the loop and deletes old messages. Undefined while unused, so that the process can exit. */
   let task: Background | undefined
@@ -128,7 +128,7 @@ export function createQueue(store: Store, options: ResolvedQueueOptions): Worker
       const results = await lifecycle.trackPublish(
         publishBatch(target, batch, { signal, ...(publisher && { publisher }) }),
       )
-      loop.wake([])
+      loop.search()
       announcer.announce(loop.sender)
       return results
     },

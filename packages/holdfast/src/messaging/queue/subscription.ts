@@ -22,6 +22,10 @@ interface QueueSubscriptionOptions extends Pick<SubscribeOptions, 'topic' | 'par
 export class QueueSubscription implements Subscription {
   /** The acknowledged rows that the queue has yet to delete. */
   readonly acknowledged: PendingRow[] = []
+  /** The group and the partition, as a notice names them. */
+  readonly name: string
+  /** True if a notice has named this subscription since its last read began. */
+  isAnnounced = false
   readonly #options: QueueSubscriptionOptions
   readonly #done = deferred<void>()
   #after = -1n
@@ -34,6 +38,7 @@ export class QueueSubscription implements Subscription {
 
   constructor(options: QueueSubscriptionOptions) {
     this.#options = options
+    this.name = `${options.groupId}/${options.partition}`
   }
 
   get done(): Promise<void> {
@@ -44,7 +49,15 @@ export class QueueSubscription implements Subscription {
   get position(): ReadPosition {
     const { groupId, partition, topic, prefetch } = this.#options
     const limit = this.#unsettledBytes >= READ_BYTES_MAX ? 0 : Math.min(prefetch - this.#unsettled, LIMIT_MAX)
-    return { groupId, partition, topic, after: this.#after, limit, held: this.#held }
+    return {
+      groupId,
+      partition,
+      topic,
+      after: this.#after,
+      limit,
+      held: this.#held,
+      isWanted: this.#isBehind || this.isAnnounced,
+    }
   }
 
   /** True if unread messages may exist, and there is room for at least half of `prefetch`. */
@@ -54,11 +67,13 @@ export class QueueSubscription implements Subscription {
     )
   }
 
-  /** Delivers the result of a read with `limit`. */
-  accept(rows: LogRow[], limit: number): void {
+  /** Delivers the result of a read at a position. The log had reached the offset `tail` before that read. */
+  accept(rows: LogRow[], { limit, isWanted }: ReadPosition, tail = -1n): void {
     const { groupId, partition, topic, isClaimed, deliver } = this.#options
     this.#isBehind =
       rows.length === limit || rows.reduce((sum, row) => sum + Number(row.bytes), 0) >= READ_BYTES_MAX
+    // An idle subscription must not read the rows that its predecessor has deleted again and again.
+    if (isWanted && !this.#isBehind && rows.length === 0 && tail > this.#after) this.#after = tail
     const sorted = rows
       .map((row) => ({ row, offset: BigInt(row.log_offset) }))
       .sort((a, b) => (a.offset < b.offset ? -1 : 1))

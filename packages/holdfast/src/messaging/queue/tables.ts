@@ -1,4 +1,5 @@
 import type { Ddl } from '../../store/migrations/ddl.ts'
+import { floorTables } from '../outbox/floor.ts'
 import { QUEUE_SETTINGS } from '../outbox/tables.ts'
 import { queueFunctions } from './functions.ts'
 
@@ -17,7 +18,8 @@ import { queueFunctions } from './functions.ts'
  * - `queue_topic` counts the messages that retention has deleted. Its lock keeps retention from deleting
  *   messages while a new group copies them.
  */
-export const queueTables: Ddl = (names, { dialect, bigint, clustered, updated }) => {
+export const queueTables: Ddl = (names, syntax) => {
+  const { dialect, bigint, clustered, updated } = syntax
   const { table } = names
   return [
     `create table ${table('queue_head')} (id integer primary key, next_offset ${bigint} not null default 0, broker text)${updated}`,
@@ -26,6 +28,7 @@ export const queueTables: Ddl = (names, { dialect, bigint, clustered, updated })
     `create table ${table('consumer')} (topic text not null, name text not null, group_name text not null, renames integer not null default 0, removed_at_offset ${bigint}, primary key (topic, name))`,
     `create table ${table('queue_message')} (log_offset ${bigint} not null, published_at_ms ${bigint} not null, appended_at_ms ${bigint} not null, partition_no smallint not null, has_random_id smallint not null default 0, topic text not null, message_id text not null, message_key text, payload text not null, headers text, primary key (topic, log_offset))${clustered}`,
     `create table ${table('queue_pending')} (group_id ${bigint} not null, log_offset ${bigint} not null, appended_at_ms ${bigint} not null, partition_no integer not null, primary key (group_id, partition_no, log_offset))${clustered}${QUEUE_SETTINGS[dialect]}`,
+    ...floorTables(names, syntax),
     ...(dialect === 'postgres' ? queueFunctions(names) : []),
   ]
 }

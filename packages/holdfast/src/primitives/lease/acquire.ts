@@ -1,6 +1,7 @@
 import { durationMs } from '../../core/validation/option-schemas.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
+import { fromHeartbeat, isLeased, unlockedHeartbeats } from './heartbeat.ts'
 import { type GrantedRow, type Lease, toLease } from './lease.ts'
 import { TTL_MIN_MS } from './lease-deadline.ts'
 import { limitDeadlines } from './limit-deadlines.ts'
@@ -62,6 +63,9 @@ export async function acquireAll(store: Store, options: AcquireAllOptions): Prom
   const ttlMs = Math.floor(options.ttlMs)
   // All processes lock the names in the same order, so that they cannot deadlock.
   const names = [...options.names].sort()
+  const limits = { timeoutMs, urgent: true, ...(signal && { signal }) }
+  const expired = unlockedHeartbeats(store, sql`until_ms <= ${store.dialect.nowMs}`)
+  await store.autocommitExecute(sql`delete from ${store.table('heartbeat')} where ${expired}`, limits)
   return store.transaction(
     async (tx) => {
       const sentAtMs = store.clock.monotonic()
@@ -75,7 +79,7 @@ export async function acquireAll(store: Store, options: AcquireAllOptions): Prom
       if (leases.length < names.length) await limitDeadlines(tx, scope, names)
       return leases
     },
-    { isolation: 'read-committed', timeoutMs, urgent: true, ...(signal && { signal }) },
+    { isolation: 'read-committed', ...limits },
   )
 }
 
@@ -97,7 +101,7 @@ function renewOwn(tx: Transaction, { scope, names, owner, ttlMs }: LeaseGrant): 
   const { store } = tx
   return tx.execute(
     sql`update ${store.table('lease')} set until_ms = ${store.dialect.nowMs} + ${ttlMs}, ttl_ms = ${ttlMs}
-      where scope = ${scope} and ${nameIn(store, names)} and owner = ${owner} and until_ms > ${store.dialect.nowMs}`,
+      where scope = ${scope} and ${nameIn(store, names)} and owner = ${owner} and ${isLeased(store)}`,
   )
 }
 
@@ -118,6 +122,7 @@ async function lockExpired(tx: Transaction, { scope, names }: Names, skipLocked:
   const rows = await tx.query<{ name: string }>(
     sql`select name from ${store.table('lease')}
       where scope = ${scope} and ${nameIn(store, names)} and until_ms <= ${store.dialect.nowMs}
+        and (until_ms <= 0 or (select 1 ${fromHeartbeat(store, sql`heartbeat`)}) is null)
       order by name${store.dialect.forUpdate({ skipLocked: skipLocked && store.dialect.skipLocked })}`,
   )
   return rows.map((row) => row.name)
@@ -126,7 +131,7 @@ async function lockExpired(tx: Transaction, { scope, names }: Names, skipLocked:
 async function takeOver(tx: Transaction, { scope, names, owner, ttlMs }: LeaseGrant): Promise<void> {
   const { store } = tx
   await tx.execute(
-    sql`update ${store.table('lease')} set epoch = epoch + 1, owner = ${owner}, until_ms = ${store.dialect.nowMs} + ${ttlMs}, ttl_ms = ${ttlMs}
+    sql`update ${store.table('lease')} set epoch = epoch + 1, owner = ${owner}, heartbeat = null, until_ms = ${store.dialect.nowMs} + ${ttlMs}, ttl_ms = ${ttlMs}
       where scope = ${scope} and ${nameIn(store, names)}`,
   )
 }

@@ -26,7 +26,7 @@ import { acquireAll } from './acquire.ts'
 import { type HeldLease, KeptLease } from './held-lease.ts'
 import { type Lease, toLease } from './lease.ts'
 import { LeaseDeadlines, ROUNDING_MS } from './lease-deadline.ts'
-import { nextLeasePoll } from './lease-loop.ts'
+import { nextLeasePoll, replaceHeartbeats } from './lease-loop.ts'
 import { limitDeadlines } from './limit-deadlines.ts'
 import { PAUSED } from './pause.ts'
 import { raiseEpoch } from './raise-epoch.ts'
@@ -106,6 +106,7 @@ export class KeptLeases {
     if (failure === undefined) await this.#leave()
     this.#ended.abort()
     await renewing
+    replaceHeartbeats(this.#store)
     for (const lease of this.#leaseDeadlines.clear()) lease.end('its keeper has stopped', failure?.error)
     await this.#release([this.#options.scope, this.#membersScope])
     if (failure !== undefined) throw failure.error

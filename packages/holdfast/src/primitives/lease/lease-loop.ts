@@ -6,9 +6,10 @@
  * serves all that are waiting. They then wait again together, so the number of statements does not depend on
  * the number of keepers. A keeper that is busy, for example with a takeover, misses a poll and delays nobody.
  */
+import { randomUUID } from 'node:crypto'
 import { type Alarm, after } from '../../core/time/timer.ts'
 import type { Store } from '../../store/store.ts'
-import { type LeaseRow, pollLeases } from './renew.ts'
+import { BEATEN, type LeaseRow, pollLeases } from './renew.ts'
 
 export interface PollRequest {
   readonly scopes: readonly string[]
@@ -46,7 +47,15 @@ export function nextLeasePoll(store: Store, request: PollRequest): Promise<PollR
   return loop.next(request)
 }
 
+/** Lets the leases of a keeper that has ended expire. The other keepers move theirs to new heartbeats. */
+export function replaceHeartbeats(store: Store): void {
+  const loop = loops.get(store)
+  if (loop !== undefined) loop.heartbeats = new Map()
+}
+
 class LeaseLoop {
+  /** The ids of the heartbeats that the store has confirmed, by their time to live. */
+  heartbeats = new Map<number, string>()
   readonly #store: Store
   readonly #waiting = new Set<Waiter>()
   #alarm: Alarm | undefined
@@ -92,16 +101,29 @@ class LeaseLoop {
     this.#waiting.clear()
     this.#running = { waiters: new Set(waiters), unwanted }
     const sentAtMs = this.#store.clock.monotonic()
-    const isDue = ({ renewFromMs }: Waiter): boolean => sentAtMs >= renewFromMs
+    const dueTtls = new Set(
+      waiters.filter(({ renewFromMs }) => sentAtMs >= renewFromMs).map(({ ttlMs }) => ttlMs),
+    )
+    const isDue = ({ ttlMs }: Waiter): boolean => dueTtls.has(ttlMs)
+    const ids = this.heartbeats
+    const heartbeats = [...dueTtls].map((ttlMs) => ({
+      id: ids.get(ttlMs) ?? randomUUID(),
+      ttlMs,
+      isNew: !ids.has(ttlMs),
+    }))
     try {
       const rows = await pollLeases(this.#store, {
         scopes: [...new Set(waiters.flatMap(({ scopes, watched }) => [...scopes, watched]))],
+        heartbeats,
         renewals: waiters
           .filter(isDue)
           .flatMap(({ scopes, owner, ttlMs }) => scopes.map((scope) => ({ scope, owner, ttlMs }))),
         timeoutMs: Math.min(...waiters.map(({ timeoutMs }) => timeoutMs)),
         signal: unwanted.signal,
       })
+      for (const { id, ttlMs } of heartbeats)
+        if (rows.some(({ scope, name }) => scope === BEATEN && name === id)) ids.set(ttlMs, id)
+        else ids.delete(ttlMs)
       for (const waiter of waiters) {
         const own = rows.filter(({ scope }) => scope === waiter.watched || waiter.scopes.includes(scope))
         waiter.resolve({ rows: own, sentAtMs, isRenewal: isDue(waiter) })

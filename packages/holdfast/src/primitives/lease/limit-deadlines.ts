@@ -1,5 +1,6 @@
 import { sql } from '../../store/sql/sql.ts'
 import type { Transaction } from '../../store/store.ts'
+import { unlockedHeartbeats } from './heartbeat.ts'
 
 /**
  * Limits the remaining time of each lease to its `ttl_ms`. This is needed if the store's clock was set back.
@@ -15,6 +16,10 @@ export async function limitDeadlines(
 ): Promise<void> {
   const table = tx.store.table('lease')
   const { dialect } = tx.store
+  const ahead = unlockedHeartbeats(tx.store, sql`until_ms > ${dialect.nowMs} + ttl_ms`)
+  await tx.execute(
+    sql`update ${tx.store.table('heartbeat')} set until_ms = ${dialect.nowMs} + ttl_ms where ${ahead}`,
+  )
   await tx.execute(
     sql`update ${table} set until_ms = ${dialect.nowMs} + ttl_ms where scope = ${scope} and name in (
       select name from ${table} where scope = ${scope} and ${dialect.isOneOf(sql.ident('name'), 'text', names)}

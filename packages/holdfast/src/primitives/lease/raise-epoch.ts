@@ -1,5 +1,6 @@
 import { sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
+import { isLeased } from './heartbeat.ts'
 import type { LeaseRef } from './lease.ts'
 
 /**
@@ -21,7 +22,7 @@ export async function raiseEpoch(
       tx.execute(
         sql`update ${store.table('lease')} set epoch = ${seen}, until_ms = 0
           where scope = ${scope} and name = ${name} and owner = ${owner} and epoch = ${epoch} and epoch <= ${seen}
-            and until_ms > ${store.dialect.nowMs}`,
+            and ${isLeased(store)}`,
       ),
     { isolation: 'read-committed', urgent: true, ...bounds },
   )

@@ -11,7 +11,7 @@ export interface Expiry {
   readonly table: string
   /** The columns of the primary key. */
   readonly key: string
-  where(nowMs: Sql): Sql
+  where(nowMs: Sql, store: Store): Sql
   readonly order: string
   /** Replaces the DELETE, and returns the number of rows. `rows` is the text after FROM, with the alias `expired`. */
   remove?(tx: Transaction, rows: Sql): Promise<number>
@@ -28,7 +28,7 @@ export async function deleteExpired(
   const { dialect } = store
   // The subquery reads the clock once, so that the index can be used.
   const expired = ({ table, where, order }: Expiry): Sql =>
-    sql`${store.table(table)} as expired where ${where(sql`(select ${dialect.nowMs})`)} order by ${sql.raw(order)}`
+    sql`${store.table(table)} as expired where ${where(sql`(select ${dialect.nowMs})`, store)} order by ${sql.raw(order)}`
   const probes = expiries.map(
     (expiry, i) => sql`(select 1 from ${expired(expiry)} limit 1) as ${sql.ident(`due${i}`)}`,
   )

@@ -6,13 +6,12 @@ import { checkArguments, isName } from '../../core/validation/arguments.ts'
 import { decodeResult } from '../../core/validation/codec.ts'
 import { abortSignal, resolveOptions, storedName, valueThat } from '../../core/validation/option-schemas.ts'
 import { refuseNesting } from '../../store/orm/application-tx.ts'
-import { callIn, wakeAfter } from '../../store/orm/call-in.ts'
+import { callIn } from '../../store/orm/call-in.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { AnyTransaction, Store, Transaction } from '../../store/store.ts'
 import { ERASED_REASON, type SagaEnd, type SagaState } from './journal/rows.ts'
 import { insertSignal, isSaga, requestCancel } from './journal/signals.ts'
 import { encodeSagaValue } from './journal/value.ts'
-import { wakeRunners } from './local-runners.ts'
 import { awaitResult } from './results.ts'
 
 export interface SagaHandle<Output = unknown, Tx = AnyTransaction> {
@@ -87,7 +86,6 @@ export function sagaHandle<Output>(
         (await tx.query(sql`select 1 from ${store.table('saga')} where ${isSaga(id, of?.name)}`)).length === 0
       )
         throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
-      wakeAfter(tx, () => wakeRunners(store))
       return changed
     }
     async function inNewTransaction(): Promise<boolean> {

@@ -25,7 +25,8 @@ import {
 } from './journal/rows.ts'
 import { insertSaga } from './journal/start-statements.ts'
 import { encodeSagaValue, hashValue } from './journal/value.ts'
-import { runnersOf, wakeRunners } from './local-runners.ts'
+import { wakeRunner } from './journal/wake-runners.ts'
+import { runnersOf } from './local-runners.ts'
 
 interface ResolvedStart {
   readonly parent?: Pick<SagaRow, 'id' | 'incarnation' | 'context'>
@@ -118,7 +119,7 @@ export function* startSteps(tx: Transaction, row: NewSaga): Steps<string> {
     assertSameSaga(saga, found)
     return row.id
   }
-  if (tx.joined) wakeAfter(tx, () => wakeRunners(tx.store))
+  if (tx.joined || guard === undefined) wakeAfter(tx, () => wakeRunner(tx.store, saga.partition))
   else
     tx.afterCommit(() => {
       for (const runner of runnersOf(tx.store)) runner.offer({ ...saga, startedAtMs }, guard)

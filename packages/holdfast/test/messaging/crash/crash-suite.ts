@@ -82,7 +82,10 @@ async function killPipeline(
   const problem = `${given.failpoint} was not reached in run ${given.run}\n${JSON.stringify(report)}\n${stderr}`
   expect(exit, problem).toEqual({ code: null, signal: 'SIGKILL' })
   for (const name of databasesOf(place.route))
-    await query(name, `update ${tableIn(place, name, 'lease')} set until_ms = 1 returning name`)
+    await query(
+      name,
+      `update ${tableIn(place, name, 'lease')} set until_ms = 1, heartbeat = null returning name`,
+    )
 }
 
 async function runPipeline(

@@ -1,5 +1,6 @@
 import type { LockEntryInfo, LockInfo } from '../../../concurrency/lock/engine.ts'
 import { readHeldLocks, storeLocks } from '../../../concurrency/lock/store/store-engine.ts'
+import { leaseEnd } from '../../../primitives/lease/heartbeat.ts'
 import { PAUSED } from '../../../primitives/lease/pause.ts'
 import { readLeases } from '../../../primitives/lease/renew.ts'
 import { sql } from '../../../store/sql/sql.ts'
@@ -16,7 +17,9 @@ interface LockList<Lock> {
 export async function readLocksAndLeases(context: Context, name?: string): Promise<LocksAndLeases> {
   const { locks, note } = await listLocks(context, name)
   const leases = await context.read('lease', ({ store, nowMs }) =>
-    store.transaction((tx) => readLeases(tx, sql`until_ms > ${nowMs} and scope <> ${PAUSED}`, LOCKS_MAX + 1)),
+    store.transaction((tx) =>
+      readLeases(tx, sql`${leaseEnd(store)} > ${nowMs} and scope <> ${PAUSED}`, LOCKS_MAX + 1),
+    ),
   )
   return {
     locks,

@@ -1,6 +1,7 @@
 /** Reads the state of sagas, and explains it. All lists and views of sagas are built on these summaries. */
 
 import { plural } from '../../../core/text/plural.ts'
+import { isLeased } from '../../../primitives/lease/heartbeat.ts'
 import { isPaused } from '../../../primitives/lease/pause.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
@@ -34,7 +35,7 @@ export async function readSummaries(reader: BoundedReader, selection: Sql): Prom
         case when ${isCancelRequested(store)} then 1 else 0 end as is_cancelled,
         case when ${isPaused(store, sql`'saga/' || s.name`)} then 1 else 0 end as is_paused,
         (select l.owner from ${store.table('lease')} as l where l.scope = 'saga/' || s.name and l.name = s.partition_name
-          and l.until_ms > ${store.dialect.nowMs}) as runner,
+          and ${isLeased(store)}) as runner,
         (select count(*) from ${store.table('saga_call')} as c where c.incarnation = s.incarnation and c.stage = ${STAGE.compensated}) as compensated,
         ${failureOf(store)} as failure
       from ${store.table('saga')} as s where ${selection}`,

@@ -1,3 +1,4 @@
+import { leaseEnd } from '../../../primitives/lease/heartbeat.ts'
 import { isPaused } from '../../../primitives/lease/pause.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
@@ -69,7 +70,7 @@ async function countLate({ store }: BoundedReader) {
         sum(case when f.is_held and f.poll_at_ms < f.now_ms - ${OVERDUE_MS} and f.started_at_ms < f.now_ms - ${OVERDUE_MS}
           then 1 else 0 end) as overdue
       from (select s.name, case when s.flow_key is null and ${isFirstOfKey(store)} then s.poll_at_ms end as poll_at_ms, s.due_at_ms, s.started_at_ms, ${dialect.nowMs} as now_ms,
-          coalesce(l.until_ms, 0) > ${dialect.nowMs} as is_held, ${isPaused(store, sql`'saga/' || s.name`)} as is_paused
+          coalesce(${leaseEnd(store)}, 0) > ${dialect.nowMs} as is_held, ${isPaused(store, sql`'saga/' || s.name`)} as is_paused
         from ${table('saga')} as s left join ${table('lease')} as l on l.name = s.partition_name and l.scope like 'saga/%'
         where ${IS_IN_FLIGHT}) as f group by f.name order by f.name`,
   )

@@ -3,6 +3,7 @@ import { plural } from '../../../core/text/plural.ts'
 import { printAge } from '../../../core/text/print-age.ts'
 import { outboxOf, outboxSource } from '../../../messaging/dead-letters/source.ts'
 import { groupPartitions, removedBefore, topicsInLog } from '../../../messaging/queue/retention.ts'
+import { leaseEnd } from '../../../primitives/lease/heartbeat.ts'
 import { isPaused } from '../../../primitives/lease/pause.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
@@ -264,7 +265,7 @@ export async function withoutHolder<G extends { readonly key: unknown }>(
     outboxOf(scope) === undefined ? [scope] : [scope, `${scope}/members`],
   )
   const held = await store.read<{ scope: string; name: string }>(
-    sql`select scope, name from ${store.table('lease')} where ${store.dialect.isOneOf(sql`scope`, 'text', scopes)} and until_ms > ${nowMs}`,
+    sql`select scope, name from ${store.table('lease')} where ${store.dialect.isOneOf(sql`scope`, 'text', scopes)} and ${leaseEnd(store)} > ${nowMs}`,
   )
   return groups.filter(({ key }) => {
     const [scope, name] = leaseOf(key)
@@ -280,7 +281,7 @@ export async function withoutHolder<G extends { readonly key: unknown }>(
 }
 
 function isHeld(store: Store, scope: Sql, partition: Sql): Sql {
-  return sql`(${isPaused(store, scope)} or exists (select 1 from ${store.table('lease')} as l where l.scope = ${scope} and l.name = cast(${partition} as text) and l.until_ms > ${store.dialect.nowMs}))`
+  return sql`(${isPaused(store, scope)} or exists (select 1 from ${store.table('lease')} as l where l.scope = ${scope} and l.name = cast(${partition} as text) and ${leaseEnd(store)} > ${store.dialect.nowMs}))`
 }
 
 function waiting(row: Waiting): string {

@@ -1,6 +1,7 @@
 /** Reads the consumers, the kinds of sagas and the schedules that processes run. */
 
 import { REMOVED, readConsumerNames } from '../../../messaging/inbox/consumer-life-cycle.ts'
+import { leaseEnd } from '../../../primitives/lease/heartbeat.ts'
 import { PAUSED } from '../../../primitives/lease/pause.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import { parseRunId, readScheduleRows } from '../../../workflows/saga/journal/schedule-rows.ts'
@@ -14,7 +15,7 @@ const SHOWN_MAX = 1_000
 export async function readWorkers({ store, nowMs }: BoundedReader): Promise<WorkerView[]> {
   const lease = store.table('lease')
   const rows = await store.read<{ id: string; processes: unknown; paused_by: string | null }>(
-    sql`select id, (select count(*) from ${lease} where scope = id || '/members' and until_ms > ${nowMs}) as processes,
+    sql`select id, (select count(*) from ${lease} where scope = id || '/members' and ${leaseEnd(store)} > ${nowMs}) as processes,
         (select owner from ${lease} where scope = ${PAUSED} and name = id) as paused_by
       from (select distinct scope as id from ${lease}
         where (scope like 'inbox/%' or scope like 'saga/%') and scope not like '%/members' and owner <> ${REMOVED}) as scopes

@@ -2,8 +2,8 @@ import { consoleLog, type Log } from '../../../core/diagnostics/log.ts'
 import { isHoldfastError } from '../../../core/errors/errors.ts'
 import { TIMER_MAX_MS } from '../../../core/validation/option-schemas.ts'
 import { ROUNDING_MS, TTL_MIN_MS } from '../../../primitives/lease/lease-deadline.ts'
-import { FailureLogLimiter } from '../../../primitives/worker/failure-log-limiter.ts'
-import { channelOf, NotificationListener, type OpenListenClient } from '../../../store/listener.ts'
+import type { OpenListenClient } from '../../../store/listener.ts'
+import { type Listening, listen, notify } from '../../../store/notifications.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import { URGENT } from '../../../store/transaction/transaction-options.ts'
@@ -23,6 +23,8 @@ import { wakersOf } from './wakers.ts'
 
 /** Without LISTEN, a waiter polls after half of the time that it has waited so far, within these limits. */
 const POLL_MS = { min: 5, max: 200 }
+/** A waiter of this age listens on the pool's connection, and is notified. Shorter waits are not worth that. */
+const LISTEN_FROM_MS = 2 * POLL_MS.max
 
 /**
  * Stores locks in the database, where they are as durable as any other row. Locks are not tied to a
@@ -30,37 +32,40 @@ const POLL_MS = { min: 5, max: 200 }
  *
  * Acquiring and releasing an uncontended lock cost one autocommit statement each.
  */
-export function storeLocks(store: Store, listen?: OpenListenClient, log: Log = consoleLog): LockEngine {
-  return new StoreEngine(store, listen, log)
+export function storeLocks(store: Store, open?: OpenListenClient, log: Log = consoleLog): LockEngine {
+  return new StoreEngine(store, open, log)
 }
 
 class StoreEngine implements LockEngine {
   readonly name: string
   readonly #store: Store
-  readonly #listener: NotificationListener | undefined
-  readonly #channel: string
+  readonly #open: OpenListenClient | undefined
+  readonly #log: Log
+  readonly #listenFromMs: number
+  #listener: Listening | undefined
+  #watchers = 0
   /** Requests that found other entries in the queue. They skip the fast path for uncontended locks. */
   readonly #contended = new WeakSet<object>()
 
-  constructor(store: Store, listen: OpenListenClient | undefined, log: Log) {
+  constructor(store: Store, open: OpenListenClient | undefined, log: Log) {
     this.name = `${store.dialect.name} locks`
     this.#store = store
-    this.#channel = channelOf(store, 'lock', 'wake')
-    const { clock, dialect } = store
-    const lines = new FailureLogLimiter()
-    this.#listener =
-      listen &&
-      new NotificationListener({
-        clock,
-        open: listen,
-        listen: dialect.notify?.listen(this.#channel) ?? '',
-        onNotification: (name) =>
-          name === undefined ? wakersOf(store).wakeAll() : wakersOf(store).wake(name),
-        onBroken: (error) => {
-          if (lines.failed(clock.monotonic()))
-            log.warn('could not listen for released locks; polling and reconnecting', { error })
-        },
-      })
+    this.#open = open
+    this.#log = log
+    this.#listenFromMs = open === undefined ? LISTEN_FROM_MS : 0
+  }
+
+  #listen(): void {
+    const wakers = wakersOf(this.#store)
+    this.#listener ??= listen(this.#store, 'locks', {
+      open: this.#open,
+      onNotice: (name) => (name === undefined ? wakers.wakeAll() : wakers.wake(name)),
+      onBroken: (error) =>
+        this.#log[this.#open ? 'warn' : 'debug'](
+          'could not listen for released locks; polling and reconnecting',
+          { error },
+        ),
+    })
   }
 
   get clock() {
@@ -73,6 +78,7 @@ class StoreEngine implements LockEngine {
 
   async enqueue(request: LockRequest, { wait }: { readonly wait: boolean }): Promise<LockReply> {
     const { holder, ttlMs } = request
+    const wasListening = this.#listener?.working
     const validUntilMs = this.clock.monotonic() + ttlMs - ROUNDING_MS
     if (!this.#contended.has(request)) {
       const [row] = await this.#write<{ token: string }>(enqueueIfEmptyStatement(this.#store, request))
@@ -87,10 +93,12 @@ class StoreEngine implements LockEngine {
     if (holdsAt(queue, index)) return { kind: 'held', token: mine.token, ttlMs, validUntilMs }
     const expiryMs = Math.min(...queue.slice(0, index).map((entry) => entry.leftMs)) + 1
     const pollMs = Math.min(Math.max(POLL_MS.min, mine.ageMs / 2), POLL_MS.max)
+    const isNotified = mine.ageMs >= this.#listenFromMs
+    if (isNotified && this.#watchers > 0) this.#listen()
     return {
       kind: 'waiting',
       ahead: index,
-      pollInMs: this.#listener?.working ? expiryMs : Math.min(expiryMs, pollMs),
+      pollInMs: isNotified && wasListening ? expiryMs : Math.min(expiryMs, pollMs),
     }
   }
 
@@ -118,8 +126,14 @@ class StoreEngine implements LockEngine {
   }
 
   watch(request: LockRequest, wake: () => void): () => void {
-    this.#listener?.start()
-    return wakersOf(this.#store).add(request.name, request.holder, wake)
+    if (this.#open !== undefined) this.#listen()
+    this.#watchers += 1
+    const remove = wakersOf(this.#store).add(request.name, request.holder, wake)
+    return () => {
+      remove()
+      // An open connection would keep the process alive.
+      if (--this.#watchers === 0 && this.#open === undefined) void this.close()
+    }
   }
 
   async list({ limit }: { readonly limit: number }): Promise<LockInfo[]> {
@@ -145,7 +159,9 @@ class StoreEngine implements LockEngine {
   }
 
   async close(): Promise<void> {
-    await this.#listener?.stop()
+    const listener = this.#listener
+    this.#listener = undefined
+    await listener?.stop()
   }
 
   #read(where: Sql, limit: number): Promise<LockInfo[]> {
@@ -160,21 +176,22 @@ class StoreEngine implements LockEngine {
   async #remove(name: string, holders: readonly string[]): Promise<boolean> {
     const [row] = await this.#write<LockRow>(removeStatement(this.#store, name, holders))
     const queue = queueOf(row)
-    if (queue.length > 0) this.#wake(name, queue)
+    if (queue.length > 0) await this.#wake(name, queue)
     return row !== undefined
   }
 
   /** Wakes the new holders. Also wakes the first waiter, because the holders' entries may have expired. */
-  #wake(name: string, queue: readonly Entry[]): void {
-    const next = queue
-      .filter((_, i) => holdsAt(queue, i) || holdsAt(queue, i - 1))
-      .map((entry) => entry.holder)
-    wakersOf(this.#store).wake(name, next)
-    const { notify } = this.#store.dialect
-    if (this.#listener === undefined || notify === undefined) return
+  async #wake(name: string, queue: readonly Entry[]): Promise<void> {
+    const next = queue.filter((_, i) => holdsAt(queue, i) || holdsAt(queue, i - 1))
+    wakersOf(this.#store).wake(
+      name,
+      next.map((entry) => entry.holder),
+    )
+    if (next.every(({ ageMs }) => ageMs < this.#listenFromMs)) return
     // Send NOTIFY separately, because it takes a database-wide lock during the commit. A lost notification is
     // harmless, because waiters also poll.
-    this.#store.autocommit(notify.send(this.#channel, name), URGENT).catch(() => {})
+    const sent = notify(this.#store, 'locks', name, true).catch(() => {})
+    if (this.#open === undefined) await sent // a leader that stops closes its pool next
   }
 }
 

@@ -27,11 +27,12 @@ import { Wakeup } from '../../../core/time/wakeup.ts'
 import type { HeldLease } from '../../../primitives/lease/held-lease.ts'
 import { runPartitions } from '../../../primitives/lease/run-partitions.ts'
 import type { Activity, Life } from '../../../primitives/worker/background.ts'
+import { every } from '../../../primitives/worker/every.ts'
 import { runTogether } from '../../../primitives/worker/run-together.ts'
-import type { NotificationListener } from '../../../store/listener.ts'
 import { outboxSource } from '../../dead-letters/source.ts'
 import { addRelay, type LocalRelay } from '../../local-relays.ts'
 import { listenForCommits, QUEUE_NOTICE } from '../announcements.ts'
+import { FULL_CHECK_MS, raiseFloors } from '../floor.ts'
 import { OUTBOX_PARTITIONS } from '../tables.ts'
 import { Deleter } from './deleter.ts'
 import { DueWork } from './due-work.ts'
@@ -55,6 +56,9 @@ const YIELD_EVERY_MS = 5
 /** The maximum number of ids that `expect` remembers. */
 const OWN_IDS_MAX = 4_000
 
+/** How often a busy relay raises the floors of its outbox. */
+const RAISE_MS = 500
+
 export class RelayLoop implements LocalRelay {
   readonly partitions = new Map<number, RelayPartition>()
   readonly #context: RelayContext
@@ -64,7 +68,8 @@ export class RelayLoop implements LocalRelay {
   readonly #publisher: RelayPublisher
   readonly #deleter: Deleter
   readonly #due: DueWork
-  readonly #listener: NotificationListener | undefined
+  /** True if rows were read since the floors last reached the end of the outbox. */
+  #isAboveFloors = true
   readonly #pollInterval = new PollInterval()
   /** After a store failure, the relay pauses until this time. */
   #resumeAtMs = 0
@@ -73,7 +78,6 @@ export class RelayLoop implements LocalRelay {
   readonly #ownIds = new Set<string>()
 
   constructor(life: Life, setup: RelaySetup) {
-    const { store } = setup
     this.#context = {
       ...setup,
       life,
@@ -86,13 +90,6 @@ export class RelayLoop implements LocalRelay {
     this.#publisher = new RelayPublisher(this.#context, this.#deleter)
     this.#due = new DueWork(this.#context, this.#publisher)
     this.#reader = new RelayReader(this.#context)
-    this.#listener = listenForCommits(store, life.log, (payload = '') => {
-      if (payload.startsWith(QUEUE_NOTICE)) return
-      // Any database user can send a notification, so a malformed payload means "all partitions".
-      const partitions = /^\d+(,\d+)*$/.test(payload) ? payload.split(',').map(Number) : undefined
-      if (partitions === undefined) this.#pollInterval.pollNow()
-      this.wake(partitions)
-    })
   }
 
   get inFlight(): number {
@@ -106,7 +103,13 @@ export class RelayLoop implements LocalRelay {
   async run(): Promise<void> {
     const { store, outbox, life, options, owner } = this.#context
     const leave = addRelay(store, outbox, this)
-    this.#listener?.start()
+    const listener = listenForCommits(store, life.log, (payload = '') => {
+      if (payload.startsWith(QUEUE_NOTICE)) return
+      // Any database user can send a notification, so a malformed payload means "all partitions".
+      const partitions = /^\d+(,\d+)*$/.test(payload) ? payload.split(',').map(Number) : undefined
+      if (partitions === undefined) this.#pollInterval.pollNow()
+      this.wake(partitions)
+    })
     const leases = {
       scope: outboxSource(outbox),
       names: Array.from({ length: OUTBOX_PARTITIONS }, (_, id) => String(id)),
@@ -122,10 +125,11 @@ export class RelayLoop implements LocalRelay {
         life,
         (inner) => runPartitions(inner, store, leases),
         (inner) => this.#runSteps(inner),
+        (inner) => this.#raiseFloors(inner),
       )
     } finally {
       leave()
-      await this.#listener?.stop()
+      await listener?.stop()
       await Promise.race([Promise.all([this.#due.running, this.#deleter.running]), aborted(life.aborting)])
     }
   }
@@ -165,6 +169,23 @@ export class RelayLoop implements LocalRelay {
     this.#due.requestCheck()
     wakeup.notify()
     return partition
+  }
+
+  #raiseFloors(life: Life): Promise<void> {
+    const { store, outbox } = this.#context
+    let fullCheckAtMs = 0
+    return every(
+      life,
+      { name: 'skip deleted messages', intervalMs: RAISE_MS, isDelayed: true },
+      async (signal) => {
+        const isFull = life.clock.monotonic() >= fullCheckAtMs
+        if (this.partitions.size === 0 || this.#reading.failures > 0 || !(isFull || this.#isAboveFloors))
+          return
+        this.#isAboveFloors = false
+        if (!(await raiseFloors(store, outbox, isFull, signal))) this.#isAboveFloors = true
+        if (isFull) fullCheckAtMs = life.clock.monotonic() + FULL_CHECK_MS
+      },
+    )
   }
 
   async #runSteps({ stopping }: Life): Promise<void> {
@@ -282,6 +303,7 @@ export class RelayLoop implements LocalRelay {
     const chunks = await this.#reader.read()
     const rowsFound = chunks.reduce((sum, { rows }) => sum + rows.length, 0)
     this.#nextReadAtMs = startedMs + readIntervalMs({ rowsFound, batchSize: this.#context.options.batchSize })
+    this.#isAboveFloors ||= rowsFound > 0
     for (const chunk of chunks) void this.#publisher.send(chunk)
     return chunks
   }

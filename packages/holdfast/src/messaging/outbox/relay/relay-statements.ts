@@ -13,6 +13,7 @@ import { replanned } from '../../../store/sql/replanned.ts'
 import { type Sql, type SqlValue, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import type { Message } from '../../broker/broker.ts'
+import { isAboveFloor } from '../floor.ts'
 
 /** One partition of one outbox. */
 export interface PartitionName {
@@ -95,7 +96,7 @@ export const MOVED_COLUMNS = sql.raw(
 /**
  * Reads the first messages of each partition, up to `limit` in total, in sequence order within a partition.
  *
- * Each read starts at the first row instead of at a cursor. A message gets its sequence number before its
+ * Each read starts at the floor instead of at a cursor. A message gets its sequence number before its
  * transaction commits, so a lower number can appear after a higher one. A cursor would skip that message,
  * unless the relay waited for every open transaction in the database.
  *
@@ -116,7 +117,7 @@ export function readReady(store: Store, request: ReadRequest): Sql {
   // LATERAL makes one index lookup per partition and stops at the limit. The outer query has no ORDER BY, so
   // the rows are returned partition by partition.
   return replanned(
-    sql`select ready.* from ${served(store, partitions)} cross join lateral (select ${columns} ${from} where name = ${name} and partition_no = served.id${except} order by name, partition_no, sequence limit ${limit}) as ready limit ${limit}`,
+    sql`select ready.* from ${served(store, partitions)} cross join lateral (select ${columns} ${from} where name = ${name} and partition_no = served.id and ${isAboveFloor(store, name, sql`served.id`)}${except} order by name, partition_no, sequence limit ${limit}) as ready limit ${limit}`,
   )
 }
 

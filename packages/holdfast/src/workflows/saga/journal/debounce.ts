@@ -9,6 +9,8 @@
  * The new saga begins only after the earlier saga has ended. A limit per key would not be enough: it frees its
  * slot while a saga waits for a retry, and that retry would then overwrite the effect of the newer input.
  */
+
+import { wakeAfter } from '../../../store/orm/call-in.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../../store/store.ts'
 import { execute, query, type Steps } from '../../../store/transaction/steps.ts'
@@ -16,14 +18,18 @@ import { rowsOf } from './columns.ts'
 import type { NewSaga } from './rows.ts'
 import { isCancelRequested } from './signals.ts'
 import { START, START_NAMES, selectStarts, startValues } from './start-statements.ts'
+import { wakeRunner } from './wake-runners.ts'
 
 type Debounce = NonNullable<NewSaga['debounce']>
 
 /** Inserts the saga, or gives its input to the waiting saga of its key. Returns the id of the saga that waits. */
 export function* startDebounced(tx: Transaction, saga: NewSaga, debounce: Debounce): Steps<string> {
   for (;;) {
-    const [row] = yield* query<{ id: string }>(tx, upsert(tx.store, saga, debounce))
-    if (row !== undefined) return row.id
+    const [row] = yield* query<{ id: string; partition_name: string }>(tx, upsert(tx.store, saga, debounce))
+    if (row !== undefined) {
+      wakeAfter(tx, () => wakeRunner(tx.store, row.partition_name))
+      return row.id
+    }
     // The waiting saga was cancelled, so it would drop the input. The upsert has locked its row.
     yield* execute(
       tx,
@@ -42,7 +48,7 @@ function upsert(store: Store, saga: NewSaga, { key, timeoutMs }: Debounce): Sql 
     do update set input = excluded.input, input_hash = excluded.input_hash, context = excluded.context,
       priority = excluded.priority, flow_key = excluded.flow_key, saga_key = excluded.saga_key, due_at_ms = ${due},
       deadline_at_ms = ${due} + excluded.deadline_at_ms - excluded.due_at_ms
-    where not ${isCancelRequested(store)} returning id`
+    where not ${isCancelRequested(store)} returning id, partition_name`
 }
 
 /** Returns an SQL condition that is false if the saga with the alias `s` waits behind a saga of its key. */

@@ -1,5 +1,6 @@
 /** The statements on `saga_schedule`. runner/recurring.ts explains the rules. */
 import { HoldfastError } from '../../../core/errors/errors.ts'
+import { isLeased } from '../../../primitives/lease/heartbeat.ts'
 import { isPaused } from '../../../primitives/lease/pause.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../../store/store.ts'
@@ -115,7 +116,7 @@ export async function liveRunners(
   if (runners.length === 0) return []
   const { dialect, table } = store
   const scopes = [...new Set(runners.map(({ saga }) => `${scopeOf(saga)}/members`))]
-  const select = sql`select name from ${table('lease')} where ${dialect.isOneOf(sql`scope`, 'text', scopes)} and until_ms > ${dialect.nowMs}`
+  const select = sql`select name from ${table('lease')} where ${dialect.isOneOf(sql`scope`, 'text', scopes)} and ${isLeased(store)}`
   const members = await (tx ? tx.query<{ name: string }>(select) : store.read<{ name: string }>(select))
   return runners.filter(({ owner }) => members.some(({ name }) => name === owner))
 }

@@ -3,10 +3,12 @@
  * runner. Names that begin with `/` are Holdfast's own events: a cancellation, or news of a child.
  */
 import { createHash, randomUUID } from 'node:crypto'
+import { wakeAfter } from '../../../store/orm/call-in.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../../store/store.ts'
 import { parseIdentity, type SagaEnd, type SagaRow, STAGE } from './rows.ts'
 import { SIGNAL_CLOCK } from './tables.ts'
+import { wakeRunner } from './wake-runners.ts'
 
 export interface Signal {
   /**
@@ -103,7 +105,7 @@ export function announceEnd(tx: Transaction, child: SagaRow, end: SagaEnd): Prom
   return insertFor(tx, sql`id = ${parent} and ended_at_ms is null`, signal)
 }
 
-function insertFor(
+async function insertFor(
   tx: Transaction,
   receiver: Sql,
   { name, id = randomUUID(), payload, sentAtMs }: NewSignal,
@@ -118,14 +120,16 @@ function insertFor(
     ? sql`null`
     : sql`greatest(${sql.raw(SIGNAL_CLOCK)}, (select e.number + 1 from ${table('saga_signal')} as e
         where e.incarnation = ${table('saga')}.incarnation order by e.number desc limit 1))`
-  return tx.execute(
+  const rows = await tx.query<{ unread_in: string }>(
     dialect.insertSelect(
       table('saga_signal'),
       ['number', 'saga_id', 'incarnation', 'unread_in', 'name', 'id', 'payload', 'sent_at_ms'],
       sql`select ${number}, id, incarnation, partition_name, ${name}, ${id}, ${payload}, ${sentAt} from ${table('saga')} where ${receiver}`,
-      { skipExisting: '(incarnation, name, id)' },
+      { skipExisting: '(incarnation, name, id)', returning: ['unread_in'] },
     ),
   )
+  for (const { unread_in } of rows) wakeAfter(tx, () => wakeRunner(tx.store, unread_in))
+  return rows.length
 }
 
 /** Records for operators why a signal was set aside. Returns 0 if that is already known. */

@@ -1,9 +1,12 @@
 /** The statements that insert sagas. */
+
+import { wakeAfter } from '../../../store/orm/call-in.ts'
 import { type Sql, type SqlValue, sql } from '../../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../../store/store.ts'
 import { query, type Steps } from '../../../store/transaction/steps.ts'
 import { columns, rowsOf } from './columns.ts'
 import type { NewSaga } from './rows.ts'
+import { wakeRunner } from './wake-runners.ts'
 
 export const START = columns(
   'id incarnation name partition_name held_epoch priority started_at_ms after_ms timeout_ms parent_id parent_incarnation flow_key input_hash input continues context retention_ms saga_key',
@@ -67,6 +70,7 @@ export async function insertSagas(
   sagas: readonly NewSaga[],
 ): Promise<ReadonlyMap<string, number>> {
   const rows = await tx.query<{ id: string; started_at_ms: unknown }>(startStatement(tx.store, sagas))
+  for (const { partition } of sagas) wakeAfter(tx, () => wakeRunner(tx.store, partition))
   return new Map(rows.map((row) => [row.id, Number(row.started_at_ms)]))
 }
 

@@ -11,6 +11,8 @@ export interface PollResult {
   /** The partitions that have unread events. */
   readonly unread: readonly string[]
   readonly nowMs: number
+  /** The time until the next known work: 0 or less if it is due, and Infinity if there is none. */
+  readonly idleMs: number
 }
 
 /** Checks these partitions for work, with two index lookups each. */
@@ -35,6 +37,11 @@ export async function pollPartitions(store: Store, partitions: readonly string[]
     due: partsWhere(({ due_at_ms }) => due_at_ms !== null && Number(due_at_ms) <= nowMs),
     unread: partsWhere(({ unread }) => unread !== null),
     nowMs,
+    idleMs: Math.min(
+      ...rows
+        .filter(({ part }) => part !== null)
+        .map((row) => (row.unread === null ? Number(row.due_at_ms) - nowMs : 0)),
+    ),
   }
 }
 

@@ -36,6 +36,8 @@ const OVERDUE_MS = 1_000
 
 /** Loads a runner's sagas when they are due, and delivers events to the loaded sagas. */
 export class SagaLoader {
+  /** From the latest poll. See `PollResult`. */
+  idleMs = 0
   readonly #parts: LoaderOptions
   /** The store's clock minus the monotonic clock of this process. Undefined before the first poll. */
   #offsetMs: number | undefined
@@ -114,6 +116,7 @@ export class SagaLoader {
     const offsetMs = Math.round(found.nowMs - (askedAtMs + store.clock.monotonic()) / 2)
     this.#wasClockSetBack ||= offsetMs < (this.#offsetMs ?? offsetMs) - CLOCK_TOLERANCE_MS
     this.#offsetMs = offsetMs
+    this.idleMs = found.idleMs
     return found
   }
 

@@ -5,12 +5,15 @@
  * A saga with calls must stay. Participants have seen its partition's epoch, and the epochs of two partitions
  * cannot be compared.
  */
+
+import { isLeased } from '../../../primitives/lease/heartbeat.ts'
 import type { HeldLease } from '../../../primitives/lease/held-lease.ts'
 import { isPaused } from '../../../primitives/lease/pause.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import { ownedNames } from '../journal/owned-leases.ts'
 import { isSpare, scopeOf } from '../journal/rows.ts'
+import { wakeRunner } from '../journal/wake-runners.ts'
 
 const BATCH = 1_000
 
@@ -33,6 +36,7 @@ export async function passOn(
     { urgent: true, signal },
   )
   await forwardEvents(store, sql`unread_in = ${lease.name}`)
+  if (moved > 0) for (const target of targets) wakeRunner(store, target)
   return moved === BATCH ? 'more' : undefined
 }
 
@@ -62,6 +66,6 @@ export function stoppingPartitions(store: Store, saga: string): Sql {
   return sql`(select name ${heldIn(store, scope)} and owner not in (select name ${heldIn(store, `${scope}/members`)}))`
 }
 
-function heldIn({ table, dialect }: Store, scope: string): Sql {
-  return sql`from ${table('lease')} where scope = ${scope} and until_ms > (select ${dialect.nowMs})`
+function heldIn(store: Store, scope: string): Sql {
+  return sql`from ${store.table('lease')} where scope = ${scope} and ${isLeased(store)}`
 }

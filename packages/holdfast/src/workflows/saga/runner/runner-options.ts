@@ -11,7 +11,10 @@ export interface SagaRunnerOptions {
    * a schedule may exceed it. One slot stays free for each kind of saga that has none, up to a tenth of all.
    */
   readonly concurrency?: number | undefined
-  /** The interval between two polls for sagas that other processes have started or woken. Default 200. */
+  /**
+   * The interval between two polls for sagas that other processes have started or woken. Default 200. While
+   * notifications arrive, an idle runner stretches it fivefold, up to 900.
+   */
   readonly pollIntervalMs?: number | undefined
   /**
    * The lease duration. If this runner crashes, other runners resume its sagas within `ttlMs` + 1 s +
@@ -45,5 +48,7 @@ export interface ResolvedRunner extends v.InferOutput<typeof SagaRunnerSchema> {
   readonly recurring: readonly Recurring[]
   /** The runner's label in `holdfast status`. Default: the host name and the process id. */
   readonly owner?: string | undefined
+  /** A drain listens for no notifications. */
+  readonly isDrain?: boolean
   readonly log: Log
 }

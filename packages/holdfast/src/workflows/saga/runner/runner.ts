@@ -6,6 +6,7 @@ import { decodeResult } from '../../../core/validation/codec.ts'
 import type { HeldLease } from '../../../primitives/lease/held-lease.ts'
 import { BackgroundPart, type Life } from '../../../primitives/worker/background.ts'
 import { runTogether } from '../../../primitives/worker/run-together.ts'
+import type { Listening } from '../../../store/notifications.ts'
 import type { Store } from '../../../store/store.ts'
 import { StepTransactions } from '../attempts/step-transactions.ts'
 import { contextOf } from '../calls/context-of.ts'
@@ -18,7 +19,8 @@ import { SagaRun } from '../execution/saga-run.ts'
 import { AlreadyStarted, Journal, type JournalStats, WriteOutcomeUnknown } from '../journal/journal.ts'
 import type { Guard } from '../journal/journal-statements.ts'
 import { isReady, type NewSaga, type SagaEnd, type SagaRow, TICK_PRIORITY } from '../journal/rows.ts'
-import { addRunner, type LocalRunner, wakeRunners } from '../local-runners.ts'
+import { receiveWakeUps, wakeRunner } from '../journal/wake-runners.ts'
+import { addRunner, type LocalRunner } from '../local-runners.ts'
 import { announceResult } from '../results.ts'
 import type { ClaimedSaga } from './claim.ts'
 import { SagaLoader } from './loader.ts'
@@ -40,6 +42,9 @@ export interface SagaRunnerStats extends JournalStats {
   readonly stuck: number
 }
 
+/** While notifications arrive, an idle runner waits for this many poll intervals, but less than a second. */
+const IDLE_POLLS = 5
+const IDLE_MAX_MS = 900
 const DRAIN_MS = 5_000
 /** How long a stop tries to release the sagas that it has interrupted. Otherwise the next holder counts a crash. */
 const HAND_BACK_MS = 2_000
@@ -170,7 +175,7 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
     writes.start = saga
     await writes.durable
     this.#runs.isBehind = true
-    this.#wakeup.notify()
+    wakeRunner(this.#store, saga.partition)
   }
 
   offer(saga: NewSaga, guard: Guard | undefined): void {
@@ -217,11 +222,20 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
     }
     aborting.addEventListener('abort', interrupt, { once: true })
     const schedules = new Schedules(store, options, partitions.owner)
+    const wakeUps = receiveWakeUps(
+      store,
+      (matches) => {
+        const isConcerned = partitions.held().some(({ name }) => matches(name))
+        if (isConcerned) this.wake()
+        return isConcerned
+      },
+      options.isDrain !== true,
+    )
     try {
       await runTogether(
         { ...life, aborting: handedBack.signal },
         (inner) => partitions.run(inner),
-        (inner) => this.#poll(inner, loader, () => partitions.isReady && schedules.isReady),
+        (inner) => this.#poll(inner, loader, wakeUps, () => partitions.isReady && schedules.isReady),
         (inner) => schedules.run(inner),
       )
     } finally {
@@ -230,10 +244,11 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
       this.#loseAll(new Error('the saga runner has ended'))
       this.#working = undefined
       this.#transactions.close()
+      await wakeUps.stop()
     }
   }
 
-  async #poll(life: Life, loader: SagaLoader, hasStarted: () => boolean): Promise<void> {
+  async #poll(life: Life, loader: SagaLoader, wakeUps: Listening, hasStarted: () => boolean): Promise<void> {
     const { stopping } = life
     const polling = life.activity('poll for sagas', { maxDelayMs: 2_000 })
     while (!stopping.aborted) {
@@ -244,6 +259,8 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
         polling.succeeded()
         if (hasStarted()) life.started()
         if (hasMore) continue
+        if (wakeUps.working && hasStarted())
+          waitMs = Math.max(waitMs, Math.min(IDLE_POLLS * waitMs, IDLE_MAX_MS, loader.idleMs))
       } catch (error) {
         if (stopping.aborted) return
         if (isPermanent(error)) throw error
@@ -319,9 +336,8 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
 
   #over(run: SagaRun, ended: SagaEnd | undefined): void {
     if (!this.#runs.remove(run, ended)) return
-    const { id, parentId, flowKey, crashes } = run.row
+    const { id, flowKey, crashes } = run.row
     if (ended !== undefined) announceResult(this.#store, id, ended)
-    if (ended !== undefined && parentId !== null) wakeRunners(this.#store)
     // Poll now, because this saga might be due again, or other sagas might be waiting for its place.
     if (ended === undefined || this.#runs.isBehind || flowKey !== null || crashes > 0) this.#wakeup.notify()
   }

@@ -19,8 +19,9 @@ declare former_settings json := (select json_object_agg(key, current_setting('ci
 begin
 perform set_config('citus.' || key, value, true) from json_each_text('{"enable_ddl_propagation":"off","enable_schema_based_sharding":"off","use_citus_managed_tables":"off"}') where former_settings ->> key is not null;
 perform set_config('lock_timeout', greatest(1, 900 - date_part('epoch', clock_timestamp() - began) * 1000)::integer::text, true);
-create table "holdfast_lease" (scope text not null, name text not null, owner text not null, epoch bigint not null, until_ms bigint not null, ttl_ms bigint not null default 10000, primary key (scope, name)) with (fillfactor = 50);
+create table "holdfast_lease" (scope text not null, name text not null, owner text not null, epoch bigint not null, until_ms bigint not null, ttl_ms bigint not null default 10000, heartbeat text, primary key (scope, name)) with (fillfactor = 50);
 create index "holdfast_lease_member" on "holdfast_lease" (name) where name = owner;
+create table "holdfast_heartbeat" (id text not null, beat bigint not null, until_ms bigint not null, ttl_ms bigint not null, primary key (id, beat));
 create table "holdfast_idempotency_record" (scope text not null, id text not null, phase text not null, epoch bigint not null, result text, recorded_at_ms bigint not null, retention_ms bigint not null default 604800000, primary key (scope, id, phase));
 create index "holdfast_idempotency_record_expiry" on "holdfast_idempotency_record" ((recorded_at_ms + retention_ms)) where scope not like 'participant/saga/%';
 create index "holdfast_idempotency_record_barrier" on "holdfast_idempotency_record" (scope, (recorded_at_ms + retention_ms)) where scope like 'participant/saga/%';
@@ -111,25 +112,73 @@ create table "holdfast_queue_group" (id bigint primary key, topic text not null,
 create table "holdfast_consumer" (topic text not null, name text not null, group_name text not null, renames integer not null default 0, removed_at_offset bigint, primary key (topic, name));
 create table "holdfast_queue_message" (log_offset bigint not null, published_at_ms bigint not null, appended_at_ms bigint not null, partition_no smallint not null, has_random_id smallint not null default 0, topic text not null, message_id text not null, message_key text, payload text not null, headers text, primary key (topic, log_offset));
 create table "holdfast_queue_pending" (group_id bigint not null, log_offset bigint not null, appended_at_ms bigint not null, partition_no integer not null, primary key (group_id, partition_no, log_offset)) with (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 2000, autovacuum_vacuum_cost_delay = 0, autovacuum_analyze_scale_factor = 0, autovacuum_analyze_threshold = 20000);
-create function "holdfast_queue_step" (outbox_name text, channel text, sender text, now_ms bigint, is_check boolean, tail_topic text, tail_offset bigint, tail_at_ms bigint, groups bigint[], parts integer[], topics text[], afters bigint[], limits integer[], helds integer[])
-returns table (subscription integer, moved integer, is_more boolean, is_lost boolean, due_ms bigint, route text, log_offset bigint, appended_at_ms bigint, published_at_ms bigint, has_random_id smallint, message_id text, message_key text, payload text, headers text, bytes integer)
+create table "holdfast_outbox_floor" (name text not null, version bigint not null, era text not null, floors bigint[] not null, settled bigint not null, drawn bigint not null, writers text[] not null, primary key (name, version));
+create function "holdfast_outbox_drawn"() returns bigint language plpgsql security definer as $holdfast$
+begin return coalesce(pg_catalog.pg_sequence_last_value('"holdfast_outbox_sequence_seq"'), 0); end $holdfast$;
+create function "holdfast_outbox_floors" (outbox_name text) returns bigint[] stable language plpgsql set enable_seqscan = off set enable_bitmapscan = off set plan_cache_mode = force_generic_plan set jit = off as $holdfast$
+begin
+  return coalesce((select floors from (select * from "holdfast_outbox_floor" where name = outbox_name order by version desc limit 1) as f where era = date_part('epoch', pg_postmaster_start_time())::numeric || ' ' || pg_relation_filepath('"holdfast_outbox_sequence_seq"'::regclass) and drawn <= "holdfast_outbox_drawn"()), array_fill(0::bigint, array[16]));
+end $holdfast$;
+create function "holdfast_outbox_raise_floors" (outbox_name text, is_full boolean) returns boolean language plpgsql set enable_seqscan = off set enable_bitmapscan = off set plan_cache_mode = force_generic_plan set jit = off as $holdfast$
+declare old record; new record; last_drawn bigint; open_writers text[]; highest bigint;
+begin
+  if not pg_try_advisory_xact_lock(hashtextextended('"holdfast_outbox_floor"' || outbox_name, 0)) then return false; end if;
+  select * from "holdfast_outbox_floor" where name = outbox_name order by version desc limit 1 into old;
+  last_drawn := "holdfast_outbox_drawn"();
+  perform set_config('synchronous_commit', 'off', true);
+  if old.era is distinct from date_part('epoch', pg_postmaster_start_time())::numeric || ' ' || pg_relation_filepath('"holdfast_outbox_sequence_seq"'::regclass) or old.drawn > last_drawn then
+    delete from "holdfast_outbox_floor" where name = outbox_name;
+    insert into "holdfast_outbox_floor" values (outbox_name, coalesce(old.version + 1, 0), date_part('epoch', pg_postmaster_start_time())::numeric || ' ' || pg_relation_filepath('"holdfast_outbox_sequence_seq"'::regclass), array_fill(0::bigint, array[16]), 0, 0, '{}') on conflict do nothing;
+    return false;
+  end if;
+  if last_drawn = all(old.floors) and not is_full then return true; end if;
+  new := old;
+  open_writers := array(select case when pid is null then 'prepared' else virtualtransaction end from pg_locks
+    where relation = '"holdfast_outbox"'::regclass and mode = 'RowExclusiveLock' and database = (select oid from pg_database where datname = current_database()));
+  if not open_writers && (old.writers || array['prepared']) then
+    new.settled := case when open_writers = '{}' then last_drawn else old.drawn end;
+    new.drawn := last_drawn;
+    new.writers := open_writers;
+  end if;
+  -- At a higher isolation level, the snapshot is older than the look at the locks.
+  highest := case when current_setting('transaction_isolation') = 'read committed' then new.settled else old.settled end;
+  new.floors := array(select least(highest, (select sequence - 1 from "holdfast_outbox" where name = outbox_name and partition_no = p
+    and sequence > case when is_full then 0 else old.floors[p + 1] end order by sequence limit 1)) from generate_series(0, 15) as p order by p);
+  if new is distinct from old then
+    update "holdfast_outbox_floor" set version = version + 1, floors = new.floors, settled = new.settled, drawn = new.drawn, writers = new.writers
+      where name = outbox_name and version = old.version;
+  end if;
+  return last_drawn = all(new.floors);
+end $holdfast$;
+create function "holdfast_queue_step" (outbox_name text, sender text, now_ms bigint, is_search boolean, is_check boolean, is_full boolean, known_offset bigint, known_place text, tail_topic text, tail_offset bigint, tail_at_ms bigint, groups bigint[], parts integer[], topics text[], afters bigint[], limits integer[], helds integer[], wanted boolean[])
+returns table (subscription integer, moved integer, is_more boolean, is_lost boolean, due_ms bigint, route text, era text, end_offset bigint, head_place text, log_offset bigint, appended_at_ms bigint, published_at_ms bigint, has_random_id smallint, message_id text, message_key text, payload text, headers text, bytes integer)
 language plpgsql set enable_seqscan = off set enable_bitmapscan = off set plan_cache_mode = force_generic_plan set jit = off as $holdfast$
 #variable_conflict use_column
-declare first_offset bigint; moved_bytes bigint;
+declare first_offset bigint; moved_bytes bigint; floors bigint[]; head_at tid := known_place; touched text[]; notice text;
 begin
   subscription := 0;
   moved := 0;
-  if outbox_name is not null and exists (select from "holdfast_outbox" where name = outbox_name) then
-    select next_offset, broker into first_offset, route from "holdfast_queue_head" where id = 1 for no key update skip locked;
+  if outbox_name is not null then
+    if is_check then perform "holdfast_outbox_raise_floors"(outbox_name, is_full); end if;
+    floors := "holdfast_outbox_floors"(outbox_name);
+  end if;
+  if outbox_name is not null and exists (select from generate_series(0, 15) as p, lateral (
+      select from "holdfast_outbox" where name = outbox_name and partition_no = p and sequence > floors[p + 1] order by sequence limit 1) as first_row) then
+    if not exists (select from "holdfast_queue_head" where ctid = head_at) then
+      select ctid into head_at from "holdfast_queue_head" where id = 1;
+    end if;
+    select ctid, next_offset, broker into head_at, first_offset, route from "holdfast_queue_head" where ctid = head_at for no key update skip locked;
     if not found then
       is_more := false;
       moved := null;
     elsif route is null then
+      -- Whoever has changed the head may also have dropped the floors.
+      if head_at is distinct from known_place::tid then floors := "holdfast_outbox_floors"(outbox_name); end if;
       with taken as (
         delete from "holdfast_outbox" where ctid = any(array(
           select place from generate_series(0, 15) as p, lateral (
             select ctid as place, sum(octet_length(payload)) over (order by sequence rows unbounded preceding) - octet_length(payload) as bytes_before
-            from "holdfast_outbox" where name = outbox_name and partition_no = p order by sequence limit 64) as first_rows
+            from "holdfast_outbox" where name = outbox_name and partition_no = p and sequence > floors[p + 1] order by sequence limit 64) as first_rows
           where bytes_before < 1048576))
         returning sequence, published_at_ms, partition_no, has_random_id, topic, message_id, message_key, payload, headers
       ), logged as (
@@ -139,14 +188,24 @@ begin
       ), added as (
         insert into "holdfast_queue_pending" (group_id, log_offset, appended_at_ms, partition_no)
         select g.id, log_offset, now_ms, partition_no % g.partitions from logged, lateral (select id, partitions from "holdfast_queue_group" where topic = logged.topic offset 0) as g
+        returning group_id, partition_no
       )
-      select count(*), sum(bytes) into moved, moved_bytes from logged;
+      select count(*), sum(bytes), array(select distinct group_id || '/' || partition_no from added) into moved, moved_bytes, touched from logged;
       is_more := moved >= 64 or moved_bytes >= 1048576;
-      update "holdfast_queue_head" set next_offset = next_offset + moved where id = 1;
+      update "holdfast_queue_head" set next_offset = next_offset + moved where ctid = head_at returning ctid into strict head_at;
+      notice := concat_ws(' ', '', first_offset, first_offset + moved, head_at, array_to_string(touched, ','));
       -- The move is atomic, and the commit of any handler that depends on it also makes it durable.
-      perform set_config('synchronous_commit', 'off', true), pg_notify(channel, sender);
+      perform set_config('synchronous_commit', 'off', true), pg_notify('holdfast', sender || case when length(notice) <= 7000 then notice else '' end);
     end if;
   end if;
+  if is_search and first_offset is null then
+    if not exists (select from "holdfast_queue_head" where ctid = head_at) then
+      select ctid into head_at from "holdfast_queue_head" where id = 1;
+    end if;
+    select ctid, next_offset into head_at, first_offset from "holdfast_queue_head" where ctid = head_at;
+  end if;
+  end_offset := first_offset + coalesce(moved, 0);
+  head_place := head_at;
   if is_check and outbox_name is not null then
     select min(due_at_ms) - now_ms into due_ms from generate_series(0, 15) as p, lateral (
       select due_at_ms from "holdfast_outbox_later" where partition_no = p and name = outbox_name order by due_at_ms limit 1) as first_due;
@@ -154,15 +213,20 @@ begin
   is_lost := tail_topic is not null and coalesce(
     (select appended_at_ms <> tail_at_ms from "holdfast_queue_message" where topic = tail_topic and log_offset = tail_offset),
     (select next_offset <= tail_offset from "holdfast_queue_head" where id = 1), true);
-  if is_check and not is_lost then
+  if is_check then
+    -- The recovery from the crash of one session keeps the start time, but resets the statistics.
+    era := concat(date_part('epoch', pg_postmaster_start_time())::numeric || ' ' || pg_relation_filepath('"holdfast_queue_pending"'::regclass), ' ', date_part('epoch', pg_stat_get_bgwriter_stat_reset_time())::numeric);
+    is_lost := is_lost or not groups <@ array(select id from "holdfast_queue_group" where id = any(groups));
+  end if;
+  if is_full and not is_lost then
     is_lost := exists (select from unnest(groups, parts, afters, helds) as s (id, part, after, held)
-      where (select 1 from "holdfast_queue_group" where id = s.id) is null
-        or (select count(*) from "holdfast_queue_pending" where group_id = s.id and partition_no = s.part and log_offset <= s.after) > s.held);
+      where (select count(*) from "holdfast_queue_pending" where group_id = s.id and partition_no = s.part and log_offset <= s.after) > s.held);
   end if;
   return next;
-  return query select s.number::integer, null::integer, null::boolean, null::boolean, null::bigint, null::text,
+  return query select s.number::integer, null::integer, null::boolean, null::boolean, null::bigint, null::text, null::text, null::bigint, null::text,
       m.log_offset, m.appended_at_ms, m.published_at_ms, m.has_random_id, m.message_id, m.message_key, m.payload, m.headers, m.bytes
-    from unnest(groups, parts, topics, afters, limits) with ordinality as s (id, part, topic, after, most, number), lateral (
+    from (select * from unnest(groups, parts, topics, afters, limits, wanted) with ordinality as s (id, part, topic, after, most, is_wanted, number)
+      where is_wanted or coalesce(first_offset <> known_offset, is_search) or id || '/' || part = any(touched) offset 0) as s, lateral (
       select l.*, sum(l.bytes) over (order by p.log_offset rows unbounded preceding) - l.bytes as bytes_before
       from (select log_offset from "holdfast_queue_pending" where group_id = s.id and partition_no = s.part and log_offset > s.after order by log_offset limit s.most) as p,
         lateral (select *, octet_length(payload) + coalesce(octet_length(headers), 0) as bytes from "holdfast_queue_message" where topic = s.topic and log_offset = p.log_offset offset 0) as l) as m

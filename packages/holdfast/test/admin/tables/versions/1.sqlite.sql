@@ -1,8 +1,10 @@
 create table if not exists "holdfast_schema" (id integer primary key, version integer not null, readable_from integer not null);
 --> statement-breakpoint
-create table if not exists "holdfast_lease" (scope text not null, name text not null, owner text not null, epoch integer not null, until_ms integer not null, ttl_ms integer not null default 10000, primary key (scope, name)) without rowid;
+create table if not exists "holdfast_lease" (scope text not null, name text not null, owner text not null, epoch integer not null, until_ms integer not null, ttl_ms integer not null default 10000, heartbeat text, primary key (scope, name)) without rowid;
 --> statement-breakpoint
 create index if not exists "holdfast_lease_member" on "holdfast_lease" (name) where name = owner;
+--> statement-breakpoint
+create table if not exists "holdfast_heartbeat" (id text not null, beat integer not null, until_ms integer not null, ttl_ms integer not null, primary key (id, beat));
 --> statement-breakpoint
 create table if not exists "holdfast_idempotency_record" (scope text not null, id text not null, phase text not null, epoch integer not null, result text, recorded_at_ms integer not null, retention_ms integer not null default 604800000, primary key (scope, id, phase)) without rowid;
 --> statement-breakpoint

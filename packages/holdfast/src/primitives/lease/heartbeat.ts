@@ -1,0 +1,35 @@
+/**
+ * A process renews all of its leases with one row of `heartbeat` for each time to live. The first renewal of a
+ * lease attaches it to that row. The lease then lasts as long as the heartbeat, and its own row stays unchanged.
+ *
+ * Invariants:
+ * - An attached lease is taken over only after its heartbeat was deleted. The deletion and a renewal both lock
+ *   the row, so a renewal that commits late cannot overlap a takeover.
+ * - An id is inserted only once, so an expired lease never returns.
+ * - A process takes a new id when one of its keepers ends. Leases that were not released then expire.
+ */
+import { type Sql, sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
+
+/** The clauses that find a heartbeat. Each renewal raises `beat`, so the index has the live row at its end. */
+export function fromHeartbeat({ table }: Store, id: Sql): Sql {
+  return sql`from ${table('heartbeat')} as h where h.id = ${id} order by h.beat desc limit 1`
+}
+
+/** The expiry time of the lease in the current row, on the store's clock. */
+export function leaseEnd(
+  store: Store,
+  ofHeartbeat = sql`(select h.until_ms ${fromHeartbeat(store, sql`heartbeat`)})`,
+): Sql {
+  return sql`(case when until_ms > 0 and heartbeat is not null then ${store.dialect.greatest}(until_ms, coalesce(${ofHeartbeat}, 0)) else until_ms end)`
+}
+
+/** An SQL condition that is true if the lease in the current row has not expired. */
+export function isLeased(store: Store): Sql {
+  return sql`${leaseEnd(store)} > ${store.dialect.nowMs}`
+}
+
+/** Selects heartbeats for a change. Skips locked rows, so that a paused process cannot block the caller. */
+export function unlockedHeartbeats({ table, dialect }: Store, where: Sql): Sql {
+  return sql`(id, beat) in (select id, beat from ${table('heartbeat')} where ${where}${dialect.forUpdate({ skipLocked: dialect.skipLocked })})`
+}
