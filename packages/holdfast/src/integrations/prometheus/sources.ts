@@ -33,7 +33,10 @@ export const GAUGES = {
     help: 'Messages of the store queue that a group has not acknowledged.',
   },
   queueLag: { name: 'holdfast.queue.lag', help: 'Age of the oldest unacknowledged message.', unit: 's' },
-  parked: { name: 'holdfast.inbox.parked', help: 'Messages that wait for the retry of a handler.' },
+  parked: {
+    name: 'holdfast.inbox.parked',
+    help: 'Messages that wait for the retry of a handler, or behind a busy key.',
+  },
   deadLetters: { name: 'holdfast.dead_letters', help: 'Stored dead letters.' },
   gaveUp: {
     name: 'holdfast.gave_up',

@@ -36,6 +36,10 @@ export class KeyQueues<Work, Owner> {
     return total
   }
 
+  sizeOf(owner: Owner): number {
+    return this.#sizes.get(owner) ?? 0
+  }
+
   open(owner: Owner): void {
     this.#byOwner.set(owner, new Map())
     this.#sizes.set(owner, 0)

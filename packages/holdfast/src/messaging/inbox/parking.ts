@@ -1,6 +1,6 @@
 /**
- * Parks the messages of failing keys in the store. In memory, they would use up the subscription's `prefetch`
- * and block the whole partition.
+ * Parks the messages of failing and of busy keys in the store. In memory, they would use up the subscription's
+ * `prefetch` and block the whole partition.
  *
  * The consumer inserts a failed message and the later messages of its key into `inbox_parked`, and then
  * acknowledges them. These rows form a key queue, which is named after the key. A message that needs no
@@ -64,6 +64,8 @@ interface ParkedKeyQueue {
   failed?: { readonly id: string; readonly state: Partial<Work> } | undefined
   /** True if the key queue's first messages may have been in flight during a crash. */
   isSuspect: boolean
+  /** True if the key has not failed. It then needs no turn. */
+  readonly isBusy?: boolean
   added: number
   /** Set while the key queue waits for the end of its pause. */
   alarm?: Alarm | undefined
@@ -151,10 +153,19 @@ export class Parking {
    * Parks a failed message and the messages queued behind it. With `isOrdered`, future messages of its key
    * are parked too.
    */
-  park(works: readonly Work[], { waitMs, isOrdered }: { waitMs: number; isOrdered: boolean }): void {
+  park(
+    works: readonly Work[],
+    { waitMs, isOrdered, isBusy = false }: { waitMs: number; isOrdered: boolean; isBusy?: boolean },
+  ): void {
     const { message, attempt, storeFailures, losses, counted, hasRow, alone } = works[0] as Work
     const failed = { id: message.id, state: { attempt, storeFailures, losses, counted, hasRow, alone } }
-    const keyQueue = { name: keyQueueOf(message, isOrdered), failed, isSuspect: false, added: 0 }
+    const keyQueue = {
+      name: keyQueueOf(message, isOrdered),
+      failed,
+      isBusy,
+      isSuspect: isBusy && works.some((work) => work.redelivered),
+      added: 0,
+    }
     this.#open(keyQueue, waitMs)
     for (const [i, work] of works.entries()) {
       if (i === 0) this.#add(keyQueue, work, Math.ceil(waitMs))
@@ -220,12 +231,12 @@ export class Parking {
   async #resume(keyQueue: ParkedKeyQueue): Promise<void> {
     keyQueue.alarm = undefined
     for (let limit = 1; this.#isCurrent(keyQueue); limit = PAGE_MAX) {
-      const leave = await this.#options.turns.enter()
+      const leave = keyQueue.isBusy ? undefined : await this.#options.turns.enter()
       this.#resumed += 1
       if (this.#isCurrent(keyQueue))
         await this.#resumePage(keyQueue, limit).catch((error: unknown) => this.#fail(error))
       this.#resumed -= 1
-      leave()
+      leave?.()
       if (limit === PAGE_MAX) keyQueue.isSuspect = false
     }
   }

@@ -15,6 +15,9 @@ import { type DeadLetterRetry, type Disposition, mayBatch, newWork, type Work } 
  */
 const PARK_FROM_STORE_FAILURES = 3
 
+/** Parking costs writes, so busy keys first get this time to free half of the prefetch. */
+const FULL_MS = 100
+
 /**
  * Decides which message runs next: in order within a key, with at most `concurrency` handlers. The prefetch
  * of the subscriptions limits the number of messages that wait here.
@@ -22,10 +25,11 @@ const PARK_FROM_STORE_FAILURES = 3
 export class MessageScheduler {
   readonly #life: Life
   readonly #runner: HandlerRunner
-  readonly #options: Pick<ResolvedConsumer, 'concurrency' | 'maxBatchSize'>
+  readonly #options: Pick<ResolvedConsumer, 'concurrency' | 'maxBatchSize' | 'prefetch'>
   readonly #keyQueues = new KeyQueues<Work, MessageSource>()
   readonly #runningOf = new Map<MessageSource, number>()
   readonly #onSourceIdle = new Map<MessageSource, () => void>()
+  readonly #fullSinceMs = new WeakMap<MessageSource, number>()
   #running = 0
   #isExclusive = false
   #starting: Promise<void> | undefined
@@ -33,7 +37,7 @@ export class MessageScheduler {
   constructor(
     life: Life,
     runner: HandlerRunner,
-    options: Pick<ResolvedConsumer, 'concurrency' | 'maxBatchSize'>,
+    options: Pick<ResolvedConsumer, 'concurrency' | 'maxBatchSize' | 'prefetch'>,
   ) {
     this.#life = life
     this.#runner = runner
@@ -77,6 +81,9 @@ export class MessageScheduler {
     })
     if (source.parking.append(work)) return
     this.#keyQueues.push(source, work.message.key, work)
+    // Messages finish during a read, so the count may never reach the prefetch itself.
+    if (this.#keyQueues.sizeOf(source) >= 0.75 * this.#options.prefetch && !this.#fullSinceMs.has(source))
+      this.#fullSinceMs.set(source, this.#life.clock.monotonic())
     // A batch waits for the other messages of the same read.
     if (this.#options.maxBatchSize === 1) this.#startHandlers()
     else
@@ -173,7 +180,12 @@ export class MessageScheduler {
   #end(keyQueue: KeyQueue<Work, MessageSource>, count: number, disposition: Disposition): void {
     switch (disposition.kind) {
       case 'settled':
-        this.#keyQueues.finish(keyQueue, count)
+        if (this.#crowdsOutOthers(keyQueue, count)) {
+          const works = this.#keyQueues.remove(keyQueue, () => true).slice(count)
+          keyQueue.owner.parking.park(works, { waitMs: 0, isOrdered: true, isBusy: true })
+        } else this.#keyQueues.finish(keyQueue, count)
+        if (2 * this.#keyQueues.sizeOf(keyQueue.owner) <= this.#options.prefetch)
+          this.#fullSinceMs.delete(keyQueue.owner)
         return
       case 'alone':
         ;(keyQueue.items[0] as Work).alone = true
@@ -188,6 +200,27 @@ export class MessageScheduler {
         return
       case 'dropped':
     }
+  }
+
+  /**
+   * True if the prefetch is full while handlers are free, and this key has more than a handler's share of it.
+   * Ask only between two messages of the key: after a crash, a running message would return behind the parked ones.
+   */
+  #crowdsOutOthers({ owner, items }: KeyQueue<Work, MessageSource>, finished: number): boolean {
+    const { concurrency, prefetch } = this.#options
+    const sinceMs = this.#fullSinceMs.get(owner)
+    if (
+      sinceMs === undefined ||
+      this.#running >= concurrency ||
+      this.#life.clock.monotonic() - sinceMs < FULL_MS
+    )
+      return false
+    if (!this.#keyQueues.isOpen(owner) || owner.parking.isFull || this.#isExclusive) return false
+    const waiting = items.slice(finished)
+    return (
+      waiting.every((work) => work.retried === undefined) &&
+      waiting.filter((work) => !work.isParked).length > prefetch / (2 * concurrency)
+    )
   }
 
   #retryLater(keyQueue: KeyQueue<Work, MessageSource>, waitMs: number, blocksKey: boolean): void {

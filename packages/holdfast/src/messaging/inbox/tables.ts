@@ -4,7 +4,7 @@ import type { Ddl } from '../../store/migrations/ddl.ts'
  * The tables of the inbox:
  * - `inbox_attempt` counts the attempts of each message (crash-records.ts).
  * - `inbox_session` records which consumer reads each partition (crash-records.ts).
- * - `inbox_parked` holds the messages of failing keys (parking.ts). An operator sets `request` to `retry` or
+ * - `inbox_parked` holds the messages of failing and busy keys (parking.ts). An operator sets `request` to `retry` or
  *   `give-up`.
  */
 export const inboxTables: Ddl = ({ table, index }, { bigint, clustered }) => [

@@ -41,7 +41,7 @@ export interface ParkedView {
  * - `blocked`: the broker refused this message, or an earlier one with the same key.
  * - `delayed`: it was published with a delay.
  * - `queued`: it is in the store queue and waits for a consumer group.
- * - `parked`: a consumer failed on this message, or on an earlier one with the same key.
+ * - `parked`: a consumer failed on this message or on an earlier one with the same key, or the key is busy.
  */
 export type MessageState = 'ready' | 'blocked' | 'delayed' | 'queued' | 'parked'
 

@@ -115,7 +115,7 @@ export async function findUnattendedParked(reader: BoundedReader): Promise<Unatt
     kind: 'parked',
     level: 'warning',
     subject: `"${row.scope}" in topic "${row.topic}"`,
-    found: `${waiting(row)} for a retry by "${row.scope}" in the topic "${row.topic}", and no consumer of this group holds their partitions`,
+    found: `${waiting(row)} for "${row.scope}" in the topic "${row.topic}", and no consumer of this group holds their partitions`,
     advice: 'start a process with this consumer; the broker does not deliver parked messages again',
     oldestAgeMs: waitingAgeMs(row),
   }))

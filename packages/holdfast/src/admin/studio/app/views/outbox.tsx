@@ -19,7 +19,7 @@ const STATES: Record<MessageState, string> = {
   blocked: 'Refused by the broker, or behind a refused message',
   delayed: 'Scheduled for a later time',
   queued: 'In the queue, and waiting for a consumer',
-  parked: 'Failed in a consumer, or behind a failed message',
+  parked: 'Waiting in a consumer, for a failed or busy key',
 }
 
 const LAG: Column<{ oldestAgeMs: number }> = {
@@ -108,7 +108,7 @@ function Backlogs({ outboxes, queueGroups, parked }: DeliveryOverview) {
           </Panel>
         )}
         {parked && (
-          <Panel title="Parked" hint="Consumers retry these messages">
+          <Panel title="Parked" hint="Their keys have failed, or are busy">
             <Table
               rows={parked}
               idOf={({ source, topic }) => `${source} ${topic}`}
