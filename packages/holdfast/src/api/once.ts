@@ -102,7 +102,7 @@ export async function runOnce<Tx, T>(
       if (recorded.kind === 'repeated') return { stored: recorded.result ?? '', isReplay: true }
       const result = await work(applicationTx<Tx>(tx))
       const stored = `${hash} ${encodeResult('result of once', result, MAX_RESULT_BYTES) ?? ''}`
-      await storeRecordResult(tx, record, stored)
+      storeRecordResult(tx, record, stored)
       return { stored, isReplay: false }
     },
     { ...settings, application: true },

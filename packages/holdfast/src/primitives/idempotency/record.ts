@@ -108,14 +108,15 @@ export async function writeIdempotencyRecords(
  * Stores the result of an idempotency record, so that `writeIdempotencyRecord` can return it for duplicates.
  * Call this function only after that function has returned `first`, in the same transaction.
  */
-export async function storeRecordResult(
+export function storeRecordResult(
   tx: Transaction,
   { scope, id, phase = '' }: IdempotencyRecordKey,
   result: string,
-): Promise<void> {
-  await tx.execute(
-    sql`update ${tx.store.table('idempotency_record')} set result = ${result}
+): void {
+  tx.beforeCommit(
+    async () => sql`update ${tx.store.table('idempotency_record')} set result = ${result}
       where scope = ${scope} and id = ${id} and phase = ${phase}`,
+    undefined,
   )
 }
 

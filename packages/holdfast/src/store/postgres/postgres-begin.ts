@@ -61,13 +61,15 @@ export class DelayedBegin {
     } = typeof config === 'string' ? { text: config } : Object(config)
     const values = given ?? own
     if (typeof text !== 'string' || !Array.isArray(values) || values.length === 0) return undefined
-    if (Object.keys(rest).length > 0) return undefined
+    const options = Object.keys(rest)
+    if (options.some((option) => option !== 'types' && option !== 'rowMode')) return undefined
+    const parsing = options.length > 0 ? rest : undefined
     let hasBegun = false
     const onBegun = (): void => {
       hasBegun = true
     }
     const control = { before: this.#text, after: undefined }
-    const together = sendTogether(this.#pool, this.#client, { name, text, values }, control, onBegun)
+    const together = sendTogether(this.#pool, this.#client, { name, text, values, parsing }, control, onBegun)
     this.#isSent = together !== undefined
     return together?.catch(async (error: Error) => {
       if (!hasBegun) await this.#client.query(this.#text).catch(() => onNotBegun(error))

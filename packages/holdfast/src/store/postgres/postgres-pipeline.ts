@@ -22,7 +22,7 @@ interface PgQuery {
   handleError(error: Error, connection: PgConnection): void
 }
 
-type PgQueryClass = new (text: string, values: PgStatement['values']) => PgQuery
+type PgQueryClass = new (text: string | object, values: PgStatement['values']) => PgQuery
 type PipelinedQueryClass = new (
   config: PgStatement,
   control: PipelinedControl,
@@ -78,9 +78,13 @@ function pipelinedQueryClass(Query: PgQueryClass): PipelinedQueryClass {
     #next: 'before' | 'statement' | 'after' = 'statement'
     readonly #onBegun: (() => void) | undefined
 
-    constructor({ name, text, values }: PgStatement, control: PipelinedControl, onBegun?: () => void) {
+    constructor(
+      { name, text, values, parsing }: PgStatement,
+      control: PipelinedControl,
+      onBegun?: () => void,
+    ) {
       // Separate arguments are faster, because pg copies a config object with all its property descriptors.
-      super(text, values)
+      super(parsing === undefined ? text : { ...parsing, text }, values)
       // Use '' instead of undefined for an unnamed statement. Some tracers copy queries without a name, and
       // the copy would lose BEGIN and COMMIT.
       this.name = name ?? ''

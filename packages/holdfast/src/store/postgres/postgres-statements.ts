@@ -12,6 +12,8 @@ export interface PgStatement {
   readonly name?: string
   readonly text: string
   readonly values: readonly SqlValue[]
+  /** The options `types` and `rowMode` of an application's statement. */
+  readonly parsing?: object | undefined
 }
 
 /**

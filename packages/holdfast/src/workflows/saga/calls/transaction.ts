@@ -14,7 +14,7 @@ import { retryStatement } from '../execution/retry-statement.ts'
 import type { SagaRun } from '../execution/saga-run.ts'
 import { readCalls } from '../journal/call-statements.ts'
 import { staleEpochError } from '../journal/journal.ts'
-import { writeCall } from '../journal/journal-statements.ts'
+import { refusalOf, writeCall } from '../journal/journal-statements.ts'
 import { type CallRow, STAGE } from '../journal/rows.ts'
 import { encodeSagaResult } from '../journal/value.ts'
 import { commonSpec, perform, RecordedByAttempt, settledAs } from './perform.ts'
@@ -119,9 +119,6 @@ async function throughBarrier(
   return result
 }
 
-/** Thrown to roll the transaction back if another attempt has already written the call's row. */
-class TransactionConflict extends Error {}
-
 /**
  * Runs `work` and writes the call's journal row in one transaction. Only one attempt can commit, because all
  * attempts write the same row. A duplicate attempt rolls back and returns the stored row.
@@ -147,19 +144,17 @@ async function withRow(
     await store.transaction(
       async (tx) => {
         written = rowOf(await supervisor.call([tx], () => work(tx, context)))
-        const outcome = await writeCall(tx, { ...run.writer.author, premises }, written)
-        if (outcome === 'conflict') throw new TransactionConflict()
-        if (outcome === 'stale') {
-          run.lose(staleEpochError(run.writer.author))
-          throw staleEpochError(run.writer.author)
-        }
+        await writeCall(tx, { ...run.writer.author, premises }, written)
       },
       { ...supervisor.limits, signal: context.signal },
     )
     run.writer.wrote(written as CallRow, premises)
     return new RecordedByAttempt(written as CallRow)
   } catch (error) {
-    if (!(error instanceof TransactionConflict)) throw error
+    if (refusalOf(error) === 'stale') {
+      run.lose(staleEpochError(run.writer.author))
+      throw staleEpochError(run.writer.author)
+    }
     const earlier = await readCall(run, position)
     if (earlier === undefined) throw error
     return new RecordedByAttempt(earlier)
@@ -180,7 +175,9 @@ async function readCall({ env: { store }, row }: SagaRun, position: string): Pro
 function close(run: SagaRun, refused: CallRow): Promise<CallRow> {
   return retryStatement(run, 'find out how a transaction ended', async () => {
     const author = { ...run.writer.author, premises: run.writer.premises }
-    const outcome = await run.env.store.transaction((tx) => writeCall(tx, author, refused), { urgent: true })
+    const outcome = await run.env.store
+      .transaction((tx) => writeCall(tx, author, refused), { urgent: true })
+      .catch(refusalOf)
     if (outcome === 'stale') run.lose(staleEpochError(run.writer.author))
     if (outcome !== 'conflict') return refused
     const stored = await readCall(run, refused.position)

@@ -1,4 +1,6 @@
 /** The writes of a runner. They take effect only while it holds the partition's lease. */
+
+import { isHoldfastError } from '../../../core/errors/errors.ts'
 import type { InsertColumn } from '../../../store/sql/dialect.ts'
 import { type Sql, type SqlValue, sql } from '../../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../../store/store.ts'
@@ -7,6 +9,7 @@ import { columns, columnsOf, rowsOf } from './columns.ts'
 import { ownedLeases } from './owned-leases.ts'
 import { type CallRow, MISMATCH, type NewSaga, type SagaChange } from './rows.ts'
 import { insertStartsFrom, START, startValues } from './start-statements.ts'
+import { REFUSED_CALL } from './tables.ts'
 
 /**
  * Identifies the lease under which a runner writes. The epoch alone is not enough, because a store that was
@@ -252,16 +255,29 @@ export async function writeBatch(
 
 // --- one call ----------------------------------------------------------------------------------------------
 
+class CallRefused extends Error {}
+
 /**
- * Writes the row of one call. Returns `conflict` if another transaction has already advanced the row to this
- * stage. Returns `stale` if the partition has a different owner or epoch, or if the store has lost an earlier
- * write of the saga.
+ * Returns `conflict` if another transaction has already advanced the row of `writeCall` to this stage. Returns
+ * `stale` if the partition has a different owner or epoch, or if the store has lost an earlier write of the saga.
+ * @throws any other error
  */
+export function refusalOf(error: unknown): 'conflict' | 'stale' {
+  const code =
+    error instanceof CallRefused
+      ? error.message
+      : isHoldfastError(error, 'STATEMENT_FAILED') && error.details.sqlState
+  if (code === REFUSED_CALL.stale) return 'stale'
+  if (code === REFUSED_CALL.conflict) return 'conflict'
+  throw error
+}
+
+/** Writes the row of one call, on PostgreSQL together with COMMIT. Pass the transaction's error to `refusalOf`. */
 export async function writeCall(
   tx: Transaction,
   author: Pick<SagaWrites, 'guard' | 'id' | 'incarnation' | 'premises'>,
   row: CallRow,
-): Promise<'written' | 'conflict' | 'stale'> {
+): Promise<void> {
   const { store } = tx
   const { dialect } = store
   const { guard, incarnation } = author
@@ -273,13 +289,11 @@ export async function writeCall(
   const isCurrent = ahead === undefined ? NOTHING : sql` and not exists (${ahead})`
   const held = sql`${selectHeld(store, [{ guard }])} and epoch = ${guard.epoch}${isCurrent}`
   if (!dialect.writableCte) {
-    if ((await tx.query(held)).length === 0) return 'stale'
-    return (await tx.query(insert(NOTHING))).length > 0 ? 'written' : 'conflict'
+    if ((await tx.query(held)).length === 0) throw new CallRefused(REFUSED_CALL.stale)
+    if ((await tx.query(insert(NOTHING))).length === 0) throw new CallRefused(REFUSED_CALL.conflict)
+    return
   }
-  const [found] = await tx.query<{ held: unknown; written: unknown }>(
-    sql`with held as (${held}${dialect.forKeyShare}), written as (${insert(sql.raw(' cross join held'))})
-      select (select count(*) from held) as held, (select count(*) from written) as written`,
-  )
-  if (Number(found?.held) === 0) return 'stale'
-  return Number(found?.written) > 0 ? 'written' : 'conflict'
+  const write = sql`with held as (${held}${dialect.forKeyShare}), written as (${insert(sql.raw(' cross join held'))})
+    select ${store.table('saga_assert')}((select count(*) from held), (select count(*) from written)) as is_written`
+  tx.beforeCommit(async () => write, undefined)
 }

@@ -1,5 +1,5 @@
 import { GROUP_LENGTH } from '../../../core/error-record.ts'
-import type { Ddl } from '../../../store/migrations/ddl.ts'
+import { type Ddl, quoteBody } from '../../../store/migrations/ddl.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import { SAGA_RETENTION_MS } from './rows.ts'
 
@@ -41,7 +41,7 @@ const INTERRUPTED_OFTEN = 'interruptions >= 3'
  *
  * Columns that never change come first. If an update stays on its page, PostgreSQL does not log that prefix.
  */
-export const sagaTables: Ddl = ({ table, index }, { dialect, bigint, clustered, updated }) => [
+export const sagaTables: Ddl = ({ table, index, nameOf }, { dialect, bigint, clustered, updated }) => [
   `create table ${table('saga')} (
   incarnation ${bigint} not null,
   started_at_ms ${bigint} not null,
@@ -147,7 +147,21 @@ export const sagaTables: Ddl = ({ table, index }, { dialect, bigint, clustered, 
   `create table ${table('saga_schedule')} (name text primary key, last_tick_ms ${bigint} not null, cron text not null, timezone text not null, saga_name text not null default '', runners text not null default '[]', run_id text, requested_at_ms ${bigint})${clustered}`,
   `create table ${table('saga_flow')} (flow_key text primary key, window_at_ms ${bigint} not null, window_ms ${bigint} not null, used integer not null)${clustered}`,
   `create index ${index('saga_flow_expiry')} on ${table('saga_flow')} ((window_at_ms + window_ms))`,
+  ...(dialect === 'postgres'
+    ? [
+        `create function ${nameOf('saga_assert')} (held bigint, written bigint) returns integer language plpgsql as ${quoteBody(ASSERT)}`,
+      ]
+    : []),
 ]
+
+/** The SQLSTATEs with which `saga_assert` stops the COMMIT that follows it. */
+export const REFUSED_CALL = { stale: '55H01', conflict: '55H02' }
+
+const ASSERT = `begin
+  if held = 0 then raise 'the saga belongs to another runner now' using errcode = '${REFUSED_CALL.stale}'; end if;
+  if written = 0 then raise 'another attempt has finished the step' using errcode = '${REFUSED_CALL.conflict}'; end if;
+  return 1;
+end`
 
 export const SAGA_EXPIRES = 'ended_at_ms + retention_ms + kept_ms'
 
