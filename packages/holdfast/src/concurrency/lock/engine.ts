@@ -59,6 +59,8 @@ export interface LockInfo {
 export interface LockEngine {
   readonly name: string
   readonly clock: Clock
+  /** True if calls run in the order in which they were made. A request can then follow a release at once. */
+  readonly isPipelined?: boolean
   /** Returns the allowed range of `ttlMs`. With ZooKeeper, the range can change with each session. */
   ttlBounds(): { readonly minMs: number; readonly maxMs: number }
   /** Logs the settings of the server that endanger locks. Called once, on first use. Never rejects. */

@@ -50,7 +50,7 @@ export class KeptLock extends LeaseDeadline implements HeldLock {
   readonly mode: LockMode
   readonly holder: string
   readonly token: bigint
-  /** Called when the lock is lost, or when its release has ended. */
+  /** Called when the lock is lost, or when the next request can follow its release. */
   onFreed: (() => void) | undefined
   readonly #keeper: LockKeeper
   readonly #request: LockRequest
@@ -88,6 +88,7 @@ export class KeptLock extends LeaseDeadline implements HeldLock {
 
   release(): Promise<boolean> {
     this.#releasing ??= this.#release().finally(() => this.onFreed?.())
+    if (this.#keeper.engine.isPipelined) this.onFreed?.()
     return this.#releasing
   }
 

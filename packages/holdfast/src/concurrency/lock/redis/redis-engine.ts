@@ -81,6 +81,7 @@ type Removed = RedisInteger | [RedisInteger, ...string[]]
 
 class RedisEngine implements LockEngine {
   readonly name = 'Redis locks'
+  readonly isPipelined = true
   readonly clock: Clock
   readonly #client: RedisLike
   readonly #connection: RedisConnection

@@ -69,6 +69,24 @@ export function renewStatement(store: Store, request: LockRequest): Sql {
     where name = ${request.name} returning ${ROW}`
 }
 
+const RENEWAL = [
+  { name: 'due_name', type: 'text' },
+  { name: 'due_holder', type: 'text' },
+  { name: 'due_ttl_ms', type: 'bigint' },
+] as const
+
+/** PostgreSQL: renews one entry of each lock whose row is not locked. Adds `name` and `holder` to each `LockRow`. */
+export function renewAllStatement(store: Store, requests: readonly LockRequest[]): Sql {
+  const due = store.dialect.rowsAs(
+    'due',
+    RENEWAL,
+    requests.map(({ name, holder, ttlMs }) => [name, holder, ttlMs]),
+  )
+  return sql`update ${store.table('lock')} as l set ${advance(store, { holder: sql`due_holder`, ttlMs: sql`due_ttl_ms` }, sql`false`)}
+    from (select due.* from ${due}, lateral (select from ${store.table('lock')} where name = due_name for no key update skip locked) as free) as locked
+    where name = due_name returning name, due_holder as holder, ${ROW}`
+}
+
 /** Removes the entries of these holders. Returns a `LockRow`, or no row if they have no entries. */
 export function removeStatement(store: Store, name: string, holders: readonly string[]): Sql {
   const json = jsonSql(store)
@@ -94,15 +112,16 @@ export function readStatement(store: Store, where: Sql, limit: number): Sql {
  * Builds the SET clause for row `l`. It subtracts the elapsed time, drops expired entries and renews the
  * holder's entry. It appends a new entry if the condition `joins` is true.
  */
-function advance(store: Store, request: LockRequest, joins: Sql): Sql {
+function advance(store: Store, request: LockRequest | Record<'holder' | 'ttlMs', Sql>, joins: Sql): Sql {
   const { greatest, nowMs } = store.dialect
   const json = jsonSql(store)
   const entry = json.change(sql`
     'leftMs', case when value ->> 'holder' = ${request.holder} then cast(${request.ttlMs} as bigint) else ${LEFT_MS} - elapsed end,
     'ageMs', cast(value ->> 'ageMs' as bigint) + elapsed,
     'behind', cast(value ->> 'behind' as bigint) + (next_token - l.token)`)
+  const joined = 'name' in request ? json.append(sql`kept`, newEntry(request)) : sql`kept`
   return sql`(token, entries, changed_ms) = (
-    select next_token, case when joins then ${json.append(sql`kept`, newEntry(request))} else kept end, now
+    select next_token, case when joins then ${joined} else kept end, now
     from (
       select now, next_token, ${json.collect(entry)} as kept, ${joins} as joins
       from (

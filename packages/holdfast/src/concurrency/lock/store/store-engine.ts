@@ -9,6 +9,7 @@ import type { Store } from '../../../store/store.ts'
 import { URGENT } from '../../../store/transaction/transaction-options.ts'
 import type { LockEngine, LockInfo, LockReply, LockRequest } from '../engine.ts'
 import { describeQueue, ENTRIES_MAX, heldBy, holdsAt } from '../queue.ts'
+import { renewWithOthers, sharesRenewals } from './shared-renewals.ts'
 import {
   enqueueIfEmptyStatement,
   enqueueStatement,
@@ -46,6 +47,8 @@ class StoreEngine implements LockEngine {
   #watchers = 0
   /** Requests that found other entries in the queue. They skip the fast path for uncontended locks. */
   readonly #contended = new WeakSet<object>()
+  /** Waiters that rely on a notification and have not been woken. They ask only to keep their entry. */
+  readonly #sleeping = new WeakSet<object>()
 
   constructor(store: Store, open: OpenListenClient | undefined, log: Log) {
     this.name = `${store.dialect.name} locks`
@@ -84,8 +87,9 @@ class StoreEngine implements LockEngine {
       const [row] = await this.#write<{ token: string }>(enqueueIfEmptyStatement(this.#store, request))
       if (row !== undefined) return { kind: 'held', token: BigInt(row.token), ttlMs, validUntilMs }
     }
-    const [row] = await this.#write<LockRow>(enqueueStatement(this.#store, request, wait))
-    const queue = queueOf(row)
+    let queue = this.#sleeping.delete(request) ? queueOf(await renewWithOthers(this.#store, request)) : []
+    if (!queue.some((entry) => entry.holder === holder))
+      queue = queueOf((await this.#write<LockRow>(enqueueStatement(this.#store, request, wait)))[0])
     const index = queue.findIndex((entry) => entry.holder === holder)
     const mine = queue[index]
     if (mine === undefined) return wait ? { kind: 'full', maxEntries: ENTRIES_MAX } : { kind: 'refused' }
@@ -95,6 +99,7 @@ class StoreEngine implements LockEngine {
     const pollMs = Math.min(Math.max(POLL_MS.min, mine.ageMs / 2), POLL_MS.max)
     const isNotified = mine.ageMs >= this.#listenFromMs
     if (isNotified && this.#watchers > 0) this.#listen()
+    if (isNotified && wasListening && sharesRenewals(this.#store, request)) this.#sleeping.add(request)
     return {
       kind: 'waiting',
       ahead: index,
@@ -105,10 +110,13 @@ class StoreEngine implements LockEngine {
   async renew(request: LockRequest): Promise<{ validUntilMs: number } | undefined> {
     const { holder, ttlMs } = request
     const validUntilMs = this.clock.monotonic() + ttlMs - ROUNDING_MS
-    const [row] = await this.#store.autocommit<LockRow>(renewStatement(this.#store, request), {
-      urgent: true,
-      timeoutMs: Math.min(Math.max(TTL_MIN_MS, ttlMs / 3), URGENT.timeoutMs),
-    })
+    const shared = sharesRenewals(this.#store, request) && (await renewWithOthers(this.#store, request))
+    const [row] = shared
+      ? [shared]
+      : await this.#store.autocommit<LockRow>(renewStatement(this.#store, request), {
+          urgent: true,
+          timeoutMs: Math.min(Math.max(TTL_MIN_MS, ttlMs / 3), URGENT.timeoutMs),
+        })
     return queueOf(row).some((entry) => entry.holder === holder) ? { validUntilMs } : undefined
   }
 
@@ -128,7 +136,10 @@ class StoreEngine implements LockEngine {
   watch(request: LockRequest, wake: () => void): () => void {
     if (this.#open !== undefined) this.#listen()
     this.#watchers += 1
-    const remove = wakersOf(this.#store).add(request.name, request.holder, wake)
+    const remove = wakersOf(this.#store).add(request.name, request.holder, () => {
+      this.#sleeping.delete(request)
+      wake()
+    })
     return () => {
       remove()
       // An open connection would keep the process alive.

@@ -1,0 +1,38 @@
+/** Renews the entries that are due at about the same time with one statement, such as those of all leaders. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Store } from '../../../store/store.ts'
+import type { LockRequest } from '../engine.ts'
+import { type LockRow, renewAllStatement } from './statements.ts'
+
+const GATHER_MS = 50
+/** An entry with a shorter time to live has no time to wait for others. */
+const TTL_MIN_MS = 5_000
+
+type Renewed = LockRow & Pick<LockRequest, 'name' | 'holder'>
+
+const gathering = new WeakMap<
+  Store,
+  { readonly requests: LockRequest[]; readonly rows: Promise<Renewed[]> }
+>()
+
+export function sharesRenewals({ dialect }: Store, { ttlMs }: LockRequest): boolean {
+  return dialect.name === 'postgres' && ttlMs >= TTL_MIN_MS
+}
+
+/** Returns undefined if the entry was left out. The caller then sends its own statement. */
+export async function renewWithOthers(store: Store, request: LockRequest): Promise<LockRow | undefined> {
+  let batch = gathering.get(store)
+  if (batch === undefined) {
+    const requests: LockRequest[] = []
+    const rows = sleep(GATHER_MS).then(() => {
+      gathering.delete(store)
+      if (requests.length === 1) return []
+      const timeoutMs = Math.min(10_000, ...requests.map(({ ttlMs }) => ttlMs / 3))
+      return store.autocommit<Renewed>(renewAllStatement(store, requests), { urgent: true, timeoutMs })
+    })
+    batch = { requests, rows }
+    gathering.set(store, batch)
+  }
+  batch.requests.push(request)
+  return (await batch.rows).find(({ name, holder }) => name === request.name && holder === request.holder)
+}
