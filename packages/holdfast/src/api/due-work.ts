@@ -1,6 +1,6 @@
 /** Tells `worker.drain` whether the store has work that is due. */
 
-import { unreadInQueue } from '../messaging/queue/route.ts'
+import { readRoute, unreadInQueue } from '../messaging/queue/route.ts'
 import { PAUSED } from '../primitives/lease/pause.ts'
 import { type Sql, sql } from '../store/sql/sql.ts'
 import { isFirstOfKey } from '../workflows/saga/journal/debounce.ts'
@@ -9,7 +9,8 @@ import { readScheduleRows } from '../workflows/saga/journal/schedule-rows.ts'
 import { IS_IN_FLIGHT } from '../workflows/saga/journal/tables.ts'
 import { isOverdue } from '../workflows/saga/runner/overdue.ts'
 import { begunInWindow } from '../workflows/saga/runner/rates.ts'
-import { dueRun, type Recurring } from '../workflows/saga/runner/recurring.ts'
+import { dueRun, isStoredAs, type Recurring } from '../workflows/saga/runner/recurring.ts'
+import { wakeEarly } from '../workflows/saga/runner/wake-early.ts'
 import type { DefinedWork, Internals } from './internals.ts'
 
 /** Retries and sleeps that end within this time count as due, so that a drain includes the first retries. */
@@ -31,6 +32,38 @@ export async function hasDueWork(owner: Internals, all: readonly DefinedWork[]):
   return (await read()).some(
     ({ run }, i) => run?.id !== before[i]?.run?.id || run?.state !== before[i]?.run?.state,
   )
+}
+
+/** True if a drain need not lease anything: nothing is due, and the store already knows all definitions. */
+export async function mayStayIdle(
+  owner: Internals,
+  all: readonly DefinedWork[],
+  partitions: number,
+): Promise<boolean> {
+  const { store } = owner
+  const { table } = store
+  if (owner.openBroker !== undefined || owner.brokers.size > 0) return false
+  if ((await hasDueWork(owner, all)) || (await readRoute(store)) !== null) return false
+  const known = all.flatMap(({ saga, consumer }) => {
+    if (saga !== undefined)
+      return sql`exists (select 1 from ${table('lease')} where scope = ${scopeOf(saga.name)})`
+    if (consumer === undefined) return []
+    // Only a running consumer shortens a stored retry pause that is too long.
+    return sql`exists (select 1 from ${table('queue_group')} where topic = ${consumer.topic} and group_name = ${consumer.group} and partitions = ${partitions})
+      and not exists (select 1 from ${table('inbox_parked')} where scope = ${`inbox/${consumer.group}`} and topic = ${consumer.topic})`
+  })
+  if (
+    (await store.read(sql`select 1 as found where ${sql.join([sql`1 = 1`, ...known], ' and ')}`)).length === 0
+  )
+    return false
+  const schedules = all.flatMap(({ recurring }) => recurring ?? [])
+  const rows = await readScheduleRows(
+    store,
+    schedules.map(({ name }) => name),
+  )
+  if (!schedules.every((schedule) => rows.some((row) => isStoredAs(schedule, row)))) return false
+  await wakeEarly(store, ...all.flatMap(({ saga }) => (saga ? partitionsOf(saga.name) : [])))
+  return !(await hasDueWork(owner, all))
 }
 
 async function hasDueRows(owner: Internals, all: readonly DefinedWork[]): Promise<boolean> {

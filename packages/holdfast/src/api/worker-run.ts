@@ -3,7 +3,7 @@ import { HISTORY_INTERVAL_MS, historyCounts, recordHistory, type WorkCounts } fr
 import { cleanUp } from '../admin/tables/cleanup.ts'
 import { withInfoAsDebug } from '../core/diagnostics/log.ts'
 import { isHoldfastError, isPermanent } from '../core/errors/errors.ts'
-import { anySignal, orAbort, throwIfAborted } from '../core/time/abort.ts'
+import { aborted, anySignal, orAbort, throwIfAborted } from '../core/time/abort.ts'
 import { resolveGroups } from '../messaging/inbox/consumer-life-cycle.ts'
 import { CONSUMER_TTL_MS } from '../messaging/inbox/consumer-options.ts'
 import { RELAY_TTL_MS } from '../messaging/outbox/relay/relay-options.ts'
@@ -15,7 +15,7 @@ import { runTogether } from '../primitives/worker/run-together.ts'
 import { requireSchema } from '../store/transaction/schema-check.ts'
 import { pruneBarriers } from '../workflows/saga/runner/retention.ts'
 import { SagaRunner } from '../workflows/saga/runner/runner.ts'
-import { hasDueWork } from './due-work.ts'
+import { hasDueWork, mayStayIdle } from './due-work.ts'
 import type { DefinedWork, Internals } from './internals.ts'
 import { MessageParts } from './message-parts.ts'
 import type { DrainOptions, ResolvedWorkerOptions } from './worker-options.ts'
@@ -40,6 +40,8 @@ export class WorkerRun {
   readonly #sagas: SagaRunner | undefined
   /** The totals of each part that the history already has. */
   readonly #counted = new WeakMap<Background, WorkCounts>()
+  /** True if a drain has found nothing to do, and has started no part. */
+  #staysIdle = false
 
   constructor(
     owner: Internals,
@@ -92,6 +94,12 @@ export class WorkerRun {
         await requireSchema(store, { timeoutMs: 5_000, signal: life.stopping })
         const consumers = all.flatMap(({ consumer, unsubscribed }) => consumer ?? unsubscribed ?? [])
         await orAbort(resolveGroups(store, consumers), life.stopping)
+        this.#staysIdle =
+          isDrain && (await orAbort(mayStayIdle(owner, all, options.queue.partitions), life.stopping))
+        if (this.#staysIdle) {
+          life.started()
+          return aborted(life.stopping)
+        }
         for (const [name, part] of others) this.#setPart(name, part)
         await runTogether(
           life,
@@ -206,7 +214,8 @@ export class WorkerRun {
     }
     if (this.#owner.store.schemaCheck.state !== 'passed') await requireSchema(this.#owner.store)
     const before = progress()
-    if (await hasDueWork(this.#owner, this.#all)) return undefined
+    if (this.#staysIdle) return 0
+    if (before === undefined || (await hasDueWork(this.#owner, this.#all))) return undefined
     return before === progress() ? before : undefined
   }
 

@@ -202,6 +202,12 @@ class OwnSchedule {
   }
 }
 
+export function isStoredAs(recurring: Recurring, row: ScheduleRow): boolean {
+  return (
+    row.name === recurring.name && isSameVersion(versionOf(recurring), row) && row.lastTickMs <= row.nowMs
+  )
+}
+
 function versionOf({ cron, timezone = 'UTC', saga }: Recurring): ScheduleVersion {
   return { cron, timezone, saga: saga.name }
 }

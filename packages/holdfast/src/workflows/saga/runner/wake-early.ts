@@ -15,10 +15,10 @@ const BATCH = 1_000
  *
  * If the due time was correct, the replay parks the saga again.
  */
-export async function wakeEarly(store: Store, partition: string): Promise<void> {
+export async function wakeEarly(store: Store, ...partitions: string[]): Promise<void> {
   const { dialect, table } = store
   const future = sql`(select ${dialect.nowMs} + ${CLOCK_TOLERANCE_MS})`
-  const isWaiting = sql`partition_name = ${partition} and poll_at_ms is not null and (mismatched_at_ms is not null or due_at_ms > ${future})`
+  const isWaiting = sql`${dialect.isOneOf(sql`partition_name`, 'text', partitions)} and poll_at_ms is not null and (mismatched_at_ms is not null or due_at_ms > ${future})`
   for (let after = ''; ; ) {
     const rows = await store.read<{ id: string }>(
       sql`select id from ${table('saga')} as s where ${isWaiting} and id > ${after}
