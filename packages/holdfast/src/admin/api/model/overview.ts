@@ -43,6 +43,7 @@ export interface Warning {
     | 'saga'
     | 'mismatch'
     | 'interrupted'
+    | 'snapshot'
     | 'schedule'
     | 'unreadable'
   /** A `note` describes a situation that may be intended. */

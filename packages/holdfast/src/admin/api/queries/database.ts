@@ -1,5 +1,6 @@
 /** Asks the database about itself. */
 
+import { printAge } from '../../../core/text/print-age.ts'
 import { withoutSecrets } from '../../../core/text/secrets.ts'
 import { selectNames } from '../../../store/select-names.ts'
 import { sql } from '../../../store/sql/sql.ts'
@@ -71,4 +72,27 @@ export async function readBlockers(reader: BoundedReader): Promise<(BlockingSess
 
 export async function listBlockers(reader: BoundedReader): Promise<BlockingSession[]> {
   return (await readBlockers(reader)).map(({ seen: _, ...session }) => session)
+}
+
+/** A snapshot hurts if one of Holdfast's tables has this many dead rows, and this many transactions have passed. */
+const HARMFUL = { deadRows: 50_000, transactions: 10_000 }
+
+/** Names the session whose snapshot keeps PostgreSQL from removing the dead rows of Holdfast's tables. */
+export async function findOldSnapshot({ store }: BoundedReader) {
+  if (store.dialect.name !== 'postgres') return []
+  const rows = await store.read<{ pid: number; name: string; age_ms: number | null; dead: string }>(
+    sql`select pid, application_name as name, cast(extract(epoch from clock_timestamp() - xact_start) * 1000 as float8) as age_ms, cast(dead as text) as dead
+      from pg_stat_activity, greatest(age(backend_xmin), age(backend_xid)) as passed, (select max(n_dead_tup) as dead from pg_stat_user_tables
+        where schemaname = coalesce(${store.schema ?? null}::text, current_schema()) and starts_with(relname, ${store.tableName('')})) as tables
+      where coalesce(datname = current_database(), true) and pid not in (select pid from pg_stat_progress_vacuum)
+        and passed >= ${HARMFUL.transactions} and dead >= ${HARMFUL.deadRows} order by passed desc limit 1`,
+  )
+  return rows.map(({ pid, name, age_ms, dead }) => ({
+    kind: 'snapshot' as const,
+    level: 'warning' as const,
+    subject: `session ${pid}`,
+    found: `session ${pid} (${name || 'an unnamed application'}) has kept a snapshot open${age_ms === null ? '' : ` for ${printAge(age_ms)}`}, and one of Holdfast's tables has ${dead} dead rows`,
+    advice: `let a backup finish; end a forgotten session with "select pg_terminate_backend(${pid})"`,
+    oldestAgeMs: undefined,
+  }))
 }

@@ -2,7 +2,7 @@ import { isHoldfastError } from '../../../core/errors/errors.ts'
 import { readGroupStats } from '../../../messaging/queue/stats.ts'
 import type { DeliveryOverview, Now, Warning } from '../model.ts'
 import { ANY_PART, type BoundedReader, type Context, exactReader } from '../paging/reader.ts'
-import { listBlockers, readDatabase } from './database.ts'
+import { findOldSnapshot, listBlockers, readDatabase } from './database.ts'
 import { findDelayedByDeploys } from './delayed-by-deploys.ts'
 import { readOutboxes, readParkedGroups } from './delivery.ts'
 import { readGaveUp } from './gave-up.ts'
@@ -23,7 +23,7 @@ import { readWorkers } from './workers.ts'
 const DAY_MS = 86_400_000
 
 const FINDERS: Readonly<Record<string, readonly ((reader: BoundedReader) => Promise<Warning[]>)[]>> = {
-  outbox: [findUnrelayed],
+  outbox: [findUnrelayed, findOldSnapshot],
   queue: [findUnconsumed, findUnmatchedTopics],
   inbox: [findUnattendedParked],
   'dead-letter': [findUnattendedRetries],

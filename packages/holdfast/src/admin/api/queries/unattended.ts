@@ -9,6 +9,7 @@ import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import { countGroups, type Group, type Grouping, mergeGroups } from '../paging/groups.ts'
 import { type BoundedReader, exactReader } from '../paging/reader.ts'
+import { findOldSnapshot } from './database.ts'
 import { findDelayedByDeploys } from './delayed-by-deploys.ts'
 import { BLOCKED, DELAYED, PARKED, READY } from './delivery.ts'
 import { type PreparedStatus, readPrepared, readTwoPhase, type TwoPhaseStatus } from './two-phase.ts'
@@ -28,6 +29,7 @@ export interface Unattended {
     | 'mismatch'
     | 'interrupted'
     | 'schedule'
+    | 'snapshot'
   /** A `note` describes a situation that may be intended. */
   readonly level: 'note' | 'warning'
   /** The affected component, such as `outbox "default"`. `status --max-lag` uses the same names. */
@@ -52,6 +54,7 @@ export async function readUnattended(store: Store): Promise<Unattended[]> {
     findUnmatchedTopics,
     findUnattendedRetries,
     findDelayedByDeploys,
+    findOldSnapshot,
   ])
     found.push(...(await ifMigrated<Unattended>(() => find(reader))))
   return [
