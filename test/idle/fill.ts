@@ -10,7 +10,7 @@ const TOMORROW = `${NOW} + 86400000`
 const oneOf = (...values: string[]): string => `(array[${values.join(', ')}])[1 + i % ${values.length}]`
 
 /** These tables describe the database and its configuration, and do not grow with the work. */
-const FIXED = [
+export const FIXED = [
   'schema',
   'queue_head',
   'outbox_floor',

@@ -21,13 +21,15 @@ export const OUTBOX_PARTITIONS = 16
  * - `outbox_later` holds delayed messages.
  * - `outbox_parked` and `outbox_key_queue` hold messages that wait for a retry (parking.ts).
  *
- * The primary key is the only index of `outbox`, because each further index would slow down every publish. On
+ * `outbox` has only one index, because each further index would slow down every publish. On
  * PostgreSQL, the key includes the partition, so that concurrent inserts go to different index pages. SQLite
- * has only one writer, so the row id is enough. AUTOINCREMENT keeps SQLite from reusing the sequence number
+ * has only one writer, so the name and the row id are enough.
+ * AUTOINCREMENT keeps SQLite from reusing the sequence number
  * of a deleted row, because a parked message may still have that number.
  */
 export const outboxTables: Ddl = ({ table, index }, { dialect, bigint }) => [
   OUTBOX[dialect](table('outbox')),
+  ...(dialect === 'sqlite' ? [`create index ${index('outbox_name')} on ${table('outbox')} (name)`] : []),
   `create table ${table('outbox_later')} (
   id ${SERIAL_KEY[dialect]},
   name text not null,
