@@ -6,6 +6,7 @@ import { startServer } from './lib/server.ts'
 
 const BENCHES: Readonly<Record<string, () => Promise<{ bench: Bench }>>> = {
   messages: () => import('./messages/bench.ts'),
+  growth: () => import('./growth/bench.ts'),
   libraries: () => import('./libraries/bench.ts'),
   brokers: () => import('./brokers/bench.ts'),
   locks: () => import('./locks/bench.ts'),

@@ -2,6 +2,8 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 
 const { setup, rows } = JSON.parse(readFileSync(new URL('results.json', import.meta.url), 'utf8'))
+const growth = JSON.parse(readFileSync(new URL('growth/results.json', import.meta.url), 'utf8'))
+rows.push(...growth.map((row) => ({ bench: 'growth', ...row })))
 
 /** For each file: the benchmark, its metric and the title. */
 const PLOTS = {
@@ -9,6 +11,8 @@ const PLOTS = {
   'messages-drain': ['messages', 'drain perSecond', 'Drain a backlog of messages'],
   'messages-latency': ['messages', 'latency p50', 'Median latency, one message a second'],
   'messages-idle': ['messages', 'idle statements', 'Statements of 13 idle consumers', 'lower'],
+  'snapshot-first': ['growth', 'snapshot, first events', 'An event on a fresh database', 'lower'],
+  'snapshot-last': ['growth', 'snapshot, last events', 'After 60,000 events under a snapshot', 'lower'],
   'sagas-empty': ['saga', '3 trivial steps, 64 at a time', 'Sagas of 3 empty steps, 64 at a time'],
   'sagas-single': ['saga', '3 trivial steps, 1 at a time', 'Sagas of 3 empty steps, 1 at a time'],
   'sagas-rows': ['saga', '3 row steps, 64 at a time', 'Sagas of 3 writing steps, 64 at a time'],
@@ -69,7 +73,7 @@ function draw(title, bars, better = bars[0].unit === 'ms' ? 'lower' : 'higher') 
     ]
   })
   const height = TOP + bars.length * ROW + 6
-  const unit = bars[0].unit === 'ms' ? 'milliseconds' : 'per second'
+  const unit = { ms: 'milliseconds', pages: 'pages per event' }[bars[0].unit] ?? 'per second'
   return `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${height}" width="${WIDTH}" height="${height}" font-family="Helvetica, Arial, sans-serif" font-size="13" fill="#1f2328">
 <title>${title}</title>
 <rect x=".5" y=".5" width="${WIDTH - 1}" height="${height - 1}" rx="8" fill="#fff" stroke="#d1d9e0"/>

@@ -27,6 +27,8 @@ create table if not exists "holdfast_outbox" (
   headers text
 );
 --> statement-breakpoint
+create index if not exists "holdfast_outbox_name" on "holdfast_outbox" (name);
+--> statement-breakpoint
 create table if not exists "holdfast_outbox_later" (
   id integer primary key autoincrement,
   name text not null,

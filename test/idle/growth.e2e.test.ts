@@ -1,0 +1,128 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { createAdmin } from 'holdfast/admin'
+import * as v from 'valibot'
+import { beforeEach, expect, it } from 'vitest'
+import { freshDatabase } from '../support/postgres.ts'
+import { until } from '../support/wait.ts'
+import {
+  idleDrain,
+  idleLeaders,
+  idleStores,
+  idleWrites,
+  openSnapshot,
+  Process,
+  pagesBesideIdle,
+  standbyStatements,
+  startEvents,
+  times,
+  underSnapshot,
+} from './growth.ts'
+
+let url: string
+beforeEach(async () => {
+  const database = await freshDatabase('migrated')
+  url = database.url
+  return database.drop
+})
+
+it('reads few pages for an event under an old snapshot', async () => {
+  await using process = new Process(url)
+  const { first, last } = await underSnapshot(url, 8_000, process, await startEvents(process))
+  expect(last).toBeLessThan(3 * first)
+})
+
+it('names the session of a snapshot that hurts', async () => {
+  await using process = new Process(url)
+  await using _snapshot = await openSnapshot(url)
+  const admin = createAdmin(process.open())
+  const find = async () => (await admin.now()).warnings.find(({ kind }) => kind === 'snapshot')
+  expect(await find()).toBeUndefined()
+  await process.pool.query(`do $$ begin for i in 1..10001 loop
+    insert into holdfast.holdfast_queue_pending select i, n, 0, 0 from generate_series(1, 5) as n; rollback; end loop; end $$`)
+  expect((await until(find)).found).toMatch(/^session \d+ \(backup\) has kept a snapshot open for/)
+})
+
+it('does not read for idle consumers', async () => {
+  const alone = await pagesBesideIdle(url, 0)
+  expect(await pagesBesideIdle(url, 20)).toBeLessThan(2 * alone)
+})
+
+it('does not wake standby workers', async () => {
+  expect(await standbyStatements(url)).toBeLessThan(3)
+})
+
+it('shares one listener among the stores of a pool', async () => {
+  expect((await idleStores(url, 6, 500)).connections).toBeLessThanOrEqual(12)
+})
+
+it('writes no row for each idle consumer', async () => {
+  expect(await idleWrites(url, 10, 'select sum(n_tup_upd) from pg_stat_user_tables')).toBeLessThan(12)
+})
+
+it('sends no statement for each idle leader', async () => {
+  expect(await idleLeaders(url, 8_000)).toBeLessThan(15)
+})
+
+it('leases nothing in an idle drain', async () => {
+  expect(await idleDrain(url)).toBeLessThan(100)
+})
+
+it('wakes the saga runner of another process without a poll', async () => {
+  await using web = new Process(url)
+  await using runner = new Process(url)
+  const hf = runner.open()
+  const define = (on: typeof hf) => on.saga('s', async () => 'done')
+  void hf.worker([define(hf)], { sagas: { pollIntervalMs: 600_000 } }).start()
+  const saga = define(web.open())
+  for (let i = 0; i < 5; i++) expect(await saga.run(undefined)).toBe('done')
+})
+
+it('sends the result of once, and the row of a step, with COMMIT', async () => {
+  await using process = new Process(url)
+  const hf = process.open()
+  const saga = hf.saga('s', async (s) => {
+    for (let i = 0; i < 50; i++)
+      await s.transaction(`t${i}`, async (tx) => void (await tx.query('select $1::int', [i])))
+  })
+  await hf.once({ key: 'first' }, () => 1)
+  process.sent.length = 0
+  await hf.once({ key: 'second' }, async (tx) => void (await tx.query('select $1::int', [1])))
+  expect(process.sent).toHaveLength(3)
+  await hf.worker([saga]).start()
+  process.sent.length = 0
+  await saga.run(undefined)
+  expect(process.sent.length / 50).toBeLessThan(2.6)
+})
+
+it.each([1, 3])('lets other keys pass %i busy keys, which keep their order', async (busy) => {
+  await using process = new Process(url, 20)
+  const hf = process.open()
+  const orders = hf.topic('orders', {
+    events: { placed: v.tuple([v.string(), v.number()]) },
+    key: ([key]) => key,
+  })
+  const seen: [key: string, n: number, attempt: number][] = []
+  let others = 0
+  const billing = orders.consumer('billing', {
+    async placed(_tx, [key, n], { attempt }) {
+      seen.push([key, n, attempt])
+      if (n >= 900) others++
+      else if (others < 20) await sleep(20)
+    },
+  })
+  const events = times(920, (n): [string, number] => [`k${n < 900 ? n % busy : n}`, n])
+  await hf.transaction(async (tx) => {
+    for (const event of events.slice(0, 900)) await orders.publish(tx, 'placed', event)
+  })
+  await hf.worker([billing], { queue: { partitions: 1 } }).start()
+  await until(async () => (await process.number('select count(*) from holdfast.holdfast_outbox')) === 0)
+  await hf.transaction((tx) =>
+    Promise.all(events.slice(900).map((event) => orders.publish(tx, 'placed', event))),
+  )
+  await until(() => others === 20)
+  expect(seen.length).toBeLessThan(450)
+  expect((await createAdmin(hf).now()).warnings).toEqual([])
+  await until(() => seen.length >= 920)
+  const byKey = (a: unknown[], b: unknown[]) => String(a[0]).localeCompare(String(b[0]))
+  expect(seen.toSorted(byKey)).toEqual(events.toSorted(byKey).map((event) => [...event, 1]))
+})
