@@ -19,7 +19,7 @@ import type { Bench } from '../lib/bench.ts'
 import { atMost, type BenchTarget, type Sample, toRows } from '../lib/report.ts'
 import { withDatabase } from '../lib/server.ts'
 
-/** All systems publish and handle in batches, are woken by notifications, and use the pool that is measured. */
+/** All systems publish and handle in batches, are woken at once, and use the pool that is measured. */
 const SYSTEMS: Record<string, (process: Process) => Promise<{ pass: Pass; stop?(): Promise<void> }>> = {
   holdfast: async (process) => ({ pass: await startEvents(process) }),
   async 'graphile-worker'({ pool }) {

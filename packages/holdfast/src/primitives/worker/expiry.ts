@@ -26,9 +26,10 @@ export async function deleteExpired(
   signal?: AbortSignal,
 ): Promise<boolean> {
   const { dialect } = store
-  // The subquery reads the clock once, so that the index can be used.
+  // The subquery reads the clock once, so that the index can be used. `+ 0` removes the affinity of a cast, with
+  // which SQLite would scan the index of an expression.
   const expired = ({ table, where, order }: Expiry): Sql =>
-    sql`${store.table(table)} as expired where ${where(sql`(select ${dialect.nowMs})`, store)} order by ${sql.raw(order)}`
+    sql`${store.table(table)} as expired where ${where(sql`(select ${dialect.nowMs} + 0)`, store)} order by ${sql.raw(order)}`
   const probes = expiries.map(
     (expiry, i) => sql`(select 1 from ${expired(expiry)} limit 1) as ${sql.ident(`due${i}`)}`,
   )

@@ -11,6 +11,7 @@ import {
 } from '../../../messaging/inbox/consumer-life-cycle.ts'
 import { fitsWithTopic } from '../../../messaging/inbox/consumer-options.ts'
 import type { GroupName } from '../../../messaging/queue/log.ts'
+import { isLeased } from '../../../primitives/lease/heartbeat.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import { hasOpenRun, liveRunners, readScheduleRows } from '../../../workflows/saga/journal/schedule-rows.ts'
@@ -128,10 +129,11 @@ export function schedulesToRetire({ store }: Context, name: string): Targets {
  * Selects the schedule's unfinished run if it has had no effect, and no process has its code. Nothing else could
  * end such a run. The only call of a schedule's function is the transaction `run`.
  */
-function abandonedRun({ table, dialect }: Store, name: string): Sql {
+function abandonedRun(store: Store, name: string): Sql {
+  const { table } = store
   return sql`select id, incarnation from ${table('saga')} as s
     where id = (select run_id from ${table('saga_schedule')} where name = ${name}) and state = 'running'
-      and not exists (select 1 from ${table('lease')} where scope = 'saga/' || s.name || '/members' and until_ms > ${dialect.nowMs})
+      and not exists (select 1 from ${table('lease')} where scope = 'saga/' || s.name || '/members' and ${isLeased(store)})
       and not exists (select 1 from ${table('saga_call')} where incarnation = s.incarnation
         and (s.name <> ${name} or kind <> 'transaction' or step <> 'run' or outcome = 'done'))`
 }
