@@ -59,7 +59,10 @@ describe.each(inThisRun(storeKinds))('waits on %s', (kind) => {
     const { hf, orders, effects, url } = first
     const admin = createAdmin(hf)
     for (const name of ['mail', 'kitchen']) await holdfast(['workers', 'pause', name, '--store', url])
-    const held = async () => (await admin.locks()).leases?.filter(({ scope }) => !scope.endsWith('/members'))
+    const held = async () =>
+      (await admin.locks()).leases?.filter(
+        ({ scope, name }) => !scope.endsWith('/members') && name !== 'mover',
+      )
     await expect.poll(held, { interval: 100 }).toEqual([])
     await process?.job.start(hf, undefined, { id: 'm' })
     await hf.transaction((tx) => orders.publish(tx, 'placed', { id: 'a', n: 1 }))
