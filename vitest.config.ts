@@ -55,6 +55,8 @@ const ONLY_IN_FULL_RUN = [
   '**/cli/locks-engines.e2e.test.ts',
   // A migration of a million rows.
   '**/store/migrations/under-load.fault.test.ts',
+  // Rates of idle processes.
+  'test/idle/growth.e2e.test.ts',
   // Other versions of Node.
   'test/package/pack.e2e.test.ts',
   // Long random runs.

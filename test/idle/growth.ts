@@ -169,7 +169,9 @@ export async function idleStores(url: string, count: number, ms: number) {
 export async function idleWrites(url: string, consumers: number, select: string): Promise<number> {
   await using process = new Process(url)
   await startEvents(process, consumers - 1)
-  return await idleRate(10_000, () => process.statistic(select))
+  const rate = () => idleRate(4_000, () => process.statistic(select))
+  // The median leaves out the start, or the first autovacuum of the new database.
+  return [await rate(), await rate(), await rate()].sort((a, b) => a - b)[1] as number
 }
 
 /** The statements per second of 30 leaders and their standby process together. */
