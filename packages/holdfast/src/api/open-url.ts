@@ -105,5 +105,7 @@ function load<Driver>(name: string, need: string): Driver {
       cause = error
     }
   }
-  throw new HoldfastError('UNSUPPORTED', { reason: `${need}: run "npm install ${name}"` }, { cause })
+  const entry = name === 'pg' ? 'holdfast/pg' : 'holdfast/sqlite'
+  const reason = `${need}: run "npm install ${name}". In a bundle, import the driver yourself and use ${entry}`
+  throw new HoldfastError('UNSUPPORTED', { reason }, { cause })
 }

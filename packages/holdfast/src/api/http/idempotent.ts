@@ -37,6 +37,10 @@ const Options = v.object({
   timeoutMs: v.optional(durationMs()),
 } satisfies EntriesOf<IdempotentOptions<unknown>>)
 
+/** Accepts whatever a framework passes. Unlike `unknown`, it also lets a caller omit the argument. */
+// biome-ignore lint/suspicious/noConfusingVoidType: only void makes a parameter optional
+type AnyContext = void | NonNullable<unknown> | null
+
 interface StoredResponse {
   readonly status: number
   readonly headers: [string, string][]
@@ -76,7 +80,7 @@ class Refusal {
  * })
  * ```
  */
-export function idempotent<Tx, Context = void>(
+export function idempotent<Tx, Context = AnyContext>(
   hf: Holdfast<Tx>,
   options: IdempotentOptions<Context>,
   handler: (tx: Tx, request: Request, context: Context) => Response | PromiseLike<Response>,

@@ -1,4 +1,5 @@
 import { findSourceMap } from 'node:module'
+import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
 interface UsersFrame {
@@ -8,10 +9,6 @@ interface UsersFrame {
   readonly line: number
 }
 
-/** The code of both packages. They are outside node_modules if an application links to a checkout. */
-const OWN_FOLDERS = ['../..', '../../../../devtools/src/', '../../../../devtools/dist/'].map((path) =>
-  fileURLToPath(new URL(path, import.meta.url)),
-)
 const ABSOLUTE = String.raw`(?:file://|/|[A-Za-z]:[\\/])`
 const ABSOLUTE_PATH = new RegExp(`^${ABSOLUTE}`)
 /**
@@ -34,9 +31,24 @@ export function usersFrames(error: unknown): UsersFrame[] {
   })
 }
 
+let ownFolders: readonly string[] | undefined
+
+/**
+ * The code of both packages. They are outside node_modules if an application links to a checkout. In a bundle,
+ * this module has no URL, or that of the application's file.
+ */
+function findOwnFolders(): string[] {
+  const [, code] =
+    /^(.*)core[\\/]diagnostics[\\/]users-frames\.\w+$/.exec(pathOf(import.meta.url ?? '') ?? '') ?? []
+  return code === undefined
+    ? []
+    : [code, join(code, '../../devtools/src/'), join(code, '../../devtools/dist/')]
+}
+
 /** Returns whether an absolute path belongs neither to Holdfast nor to another dependency. */
 export function isUsersFile(path: string): boolean {
-  return !/[\\/]node_modules[\\/]/.test(path) && !OWN_FOLDERS.some((folder) => path.startsWith(folder))
+  ownFolders ??= findOwnFolders()
+  return !/[\\/]node_modules[\\/]/.test(path) && !ownFolders.some((folder) => path.startsWith(folder))
 }
 
 /**

@@ -1,9 +1,14 @@
 import { randomUUID } from 'node:crypto'
 import { hostname } from 'node:os'
 
-/** A random id for this run of the process. */
-const PROCESS = randomUUID().slice(0, 13)
+let id: string | undefined
 let owners = 0
+
+/** A random id for this run of the process. Some hosts forbid random values while modules load. */
+function processId(): string {
+  id ??= randomUUID().slice(0, 13)
+  return id
+}
 
 /** The maximum length of an owner's label. The stored name adds a suffix to the label. */
 export const OWNER_LABEL_MAX = 150
@@ -14,7 +19,7 @@ export const OWNER_LABEL_MAX = 150
  */
 export function uniqueOwner(label = `${hostname().slice(0, 60)}:${process.pid}`): string {
   owners++
-  return `${label}:${owners}:${PROCESS}`
+  return `${label}:${owners}:${processId()}`
 }
 
 /**
@@ -22,5 +27,5 @@ export function uniqueOwner(label = `${hostname().slice(0, 60)}:${process.pid}`)
  * process, so a retried request has the same owner.
  */
 export function ownerInProcess(label: string): string {
-  return label.endsWith(`:${PROCESS}`) ? label : `${label}:${PROCESS}`
+  return label.endsWith(`:${processId()}`) ? label : `${label}:${processId()}`
 }

@@ -29,7 +29,7 @@ import { type AttemptContext, type AttemptPhase, laterContext } from '../attempt
 import type { CompensationContext } from '../definition.ts'
 import { never } from '../execution/active-calls.ts'
 import { type BranchPosition, isDelivered, type PositionedCall } from '../execution/branch-position.ts'
-import { compensateCalls, NEVER_ABORTED, owesCompensation } from '../execution/compensate.ts'
+import { compensateCalls, neverAborted, owesCompensation } from '../execution/compensate.ts'
 import { attemptWithRetries, type RetryLoopResult } from '../execution/retry-loop.ts'
 import type { Reversal } from '../execution/reversal.ts'
 import { CAUGHT_UP, REPLAYED } from '../execution/timeline.ts'
@@ -200,7 +200,7 @@ async function attemptUntilSettled(
     policy: spec.doPolicy,
     stores: spec.stores,
     timeoutMs: spec.timeoutMs,
-    signal: isPivot ? NEVER_ABORTED : branch.signal,
+    signal: isPivot ? neverAborted() : branch.signal,
   }
   const attempted =
     (await awaitLateAttempt(branch, row)) ??

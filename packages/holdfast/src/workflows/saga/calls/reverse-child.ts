@@ -3,7 +3,7 @@ import { decodeResult } from '../../../core/validation/codec.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../../store/store.ts'
 import type { CompensationCause } from '../execution/cancellation.ts'
-import { NEVER_ABORTED } from '../execution/compensate.ts'
+import { neverAborted } from '../execution/compensate.ts'
 import { retryStatement } from '../execution/retry-statement.ts'
 import type { SagaRun } from '../execution/saga-run.ts'
 import { insertDecision } from '../journal/call-statements.ts'
@@ -55,7 +55,7 @@ export async function reverseChild(
       isCancelled = true
       await ask('cancel a child saga', (tx) => requestCancel(tx, child.id))
     } else if (run.wakeCount === wakeCount)
-      await run.wait(undefined, `the end of saga "${child.id}"`, NEVER_ABORTED)
+      await run.wait(undefined, `the end of saga "${child.id}"`, neverAborted())
   }
 }
 

@@ -25,7 +25,6 @@
  * Source: Garcia-Molina and Salem, "Sagas", 1987.
  */
 
-import { setMaxListeners } from 'node:events'
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { decodeResult } from '../../../core/validation/codec.ts'
 import { runApplicationCode } from '../../../primitives/callback/run-application-code.ts'
@@ -38,9 +37,8 @@ import { attemptWithRetries } from './retry-loop.ts'
 import type { Reversal } from './reversal.ts'
 import type { SagaRun } from './saga-run.ts'
 
-/** The signal for work that must not be cancelled. */
-export const NEVER_ABORTED: AbortSignal = new AbortController().signal
-setMaxListeners(0, NEVER_ABORTED) // all compensations of the process listen to it
+/** The signal for work that must not be cancelled. It is not shared, because workerd ties it to one request. */
+export const neverAborted = (): AbortSignal => new AbortController().signal
 
 /** Records the decision to compensate, then compensates all calls. Returns false if it could not finish. */
 export async function compensateSaga(run: SagaRun, cause: CompensationCause): Promise<boolean> {
@@ -163,7 +161,7 @@ async function compensateOne(run: SagaRun, position: string): Promise<boolean> {
       run,
       row,
       phase,
-      { ...reversal, signal: NEVER_ABORTED },
+      { ...reversal, signal: neverAborted() },
       (context, supervisor) => compensate?.(context, found.result, row, supervisor),
     )
     if (tried.kind === 'failed') {
@@ -205,7 +203,7 @@ async function compensateAgain(
   env.log.warn('a step ended after its compensation; compensating again', { saga: id, step })
   await attemptOnce(
     { saga: id, sagaName: run.row.name, step, caller, phase, key, epoch: env.guard.epoch, attempt: 1 },
-    { timeoutMs, abandonTimeoutMs: env.abandonTimeoutMs, signal: NEVER_ABORTED, run },
+    { timeoutMs, abandonTimeoutMs: env.abandonTimeoutMs, signal: neverAborted(), run },
     (context) =>
       runApplicationCode({ turns: [], timeoutMs }, async (supervisor) =>
         compensate?.(context, result, row, supervisor),
@@ -240,7 +238,7 @@ export async function confirmAll(run: SagaRun): Promise<boolean> {
       run,
       row,
       'confirm',
-      { ...reversal, signal: NEVER_ABORTED },
+      { ...reversal, signal: neverAborted() },
       async (context) => {
         await reversal.confirm?.(context, decodeResult(row.result))
       },
