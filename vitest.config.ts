@@ -132,6 +132,7 @@ const further = [
   system('readme', 'test/docs/readme.test.ts', { globalSetup: [], testTimeout: 600_000 }),
   system('citus', 'test/shards/citus.test.ts', { globalSetup: ['test/python/global-setup.ts', SERVERS] }),
   system('apps', 'test/apps/apps.test.ts', { hookTimeout: 600_000 }),
+  system('hosts', 'test/hosts/*.test.ts', { hookTimeout: 600_000 }),
   system('demo', 'test/demo/histories.test.ts', {
     ...offline,
     globalSetup: [],

@@ -9,7 +9,7 @@ export type App = (typeof APPS)[number]
 
 const root = fileURLToPath(new URL('../..', import.meta.url))
 
-export function folderOf(app: App): string {
+export function folderOf(app: App | 'nextjs'): string {
   return join(root, 'examples/apps', app)
 }
 
@@ -31,7 +31,7 @@ export async function pack(folder: string): Promise<string> {
 }
 
 /** Installs the dependencies of an application and the packed Holdfast, and compiles the application. */
-export async function install(app: App, tarball: string): Promise<void> {
+export async function install(app: App | 'nextjs', tarball: string): Promise<void> {
   const folder = folderOf(app)
   // Every build has the same version number, so npm might keep the old copy.
   rmSync(join(folder, 'node_modules/holdfast'), { recursive: true, force: true })

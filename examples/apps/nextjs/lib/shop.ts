@@ -1,0 +1,24 @@
+import type { Worker } from 'holdfast'
+import { holdfast } from 'holdfast/pg'
+import { Pool } from 'pg'
+
+const pool = new Pool({ connectionString: process.env.DATABASE_URL })
+pool.on('error', console.error)
+export const hf = holdfast(pool)
+
+export const checkout = hf.saga('checkout', async (s, dish: string) => {
+  await s.step('charge', ({ key }) => console.log('charging', key))
+  await s.transaction('confirm', async (tx) => {
+    await tx.query('insert into tickets values ($1)', [dish])
+  })
+})
+export const worker = hf.worker([checkout])
+
+// Next.js loads this module several times, and again after each edit.
+export const shared = globalThis as { runningWorker?: Worker }
+export function startWorker() {
+  shared.runningWorker?.stop().catch(console.error)
+  shared.runningWorker = worker
+  worker.start().catch(console.error)
+}
+if (process.env.NODE_ENV === 'development' && shared.runningWorker) startWorker()
