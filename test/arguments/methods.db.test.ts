@@ -126,6 +126,7 @@ const SUBJECTS: readonly Subject[] = [
         must({}, 'an empty object', 'a bare object', 'an array', 'a number', 'a text', 'null'),
         options(),
       ],
+      cancel: [TX, must('id')],
       consumer: [must('c'), must({ paid() {} }), options()],
       batchConsumer: [must('c'), FN, options()],
     },

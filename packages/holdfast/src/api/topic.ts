@@ -172,6 +172,18 @@ export interface Topic<Tx, E extends Events> extends CommandTopic<E> {
     options?: PublishOptions,
   ): Promise<{ readonly id: string }>
   /**
+   * Cancels the events that were published with `delayMs` and this id. If your transaction rolls back, they stay.
+   *
+   * @returns true if it was in time, so that no consumer receives them. False if the event is already on its way,
+   * had no delay, or is unknown. An event of another transaction is unknown until that commits.
+   * @throws CONFIG_INVALID if the id is invalid
+   * @example
+   * ```ts
+   * const isInTime = await hf.transaction((tx) => orders.cancel(tx, `reminder-${order.id}`))
+   * ```
+   */
+  cancel(tx: Tx, id: string): Promise<boolean>
+  /**
    * Defines a consumer for the list of `hf.worker`. Everything that a handler writes through `tx` takes
    * effect once per event and `name`. Keep the name stable: a renamed consumer handles all retained events
    * again.
@@ -328,6 +340,12 @@ export function defineTopic<Tx, E extends Events>(
 
     publish: (tx, type, data, options) =>
       stepsIn(tx as AnyTransaction, publishCall, (open) => publish(open, type, data, options)),
+
+    cancel: (tx, id) =>
+      stepsIn(tx as AnyTransaction, { subject: 'topic.cancel', store: owner.store }, (open) => {
+        checkArguments('topic.cancel', isName('id', id))
+        return outbox.cancelSteps(open, topic, id)
+      }),
 
     consumer(name, given, options) {
       checkArguments('topic.consumer', isObject('handlers', given))

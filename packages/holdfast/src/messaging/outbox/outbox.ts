@@ -3,7 +3,7 @@ import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import type { Log } from '../../core/diagnostics/log.ts'
 import { Announcer } from '../../store/notifications.ts'
 import { wakeAfter } from '../../store/orm/call-in.ts'
-import type { Sql } from '../../store/sql/sql.ts'
+import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Flush, Store, Transaction } from '../../store/store.ts'
 import { JoinedScope } from '../../store/transaction/joined-scope.ts'
 import { execute, query, runSteps, type Steps, wait } from '../../store/transaction/steps.ts'
@@ -19,6 +19,10 @@ export interface Published {
 
 /** The outbox of all topics that name no broker. */
 export const DEFAULT_OUTBOX = 'default'
+
+/** The delayed messages that each transaction will insert before its COMMIT. */
+const queuedDelays = new WeakMap<Transaction, Set<OutboxRow>>()
+const cancelled = new WeakSet<OutboxRow>()
 
 /** An outbox on the tables of one store. Creating it uses no I/O. `createRelay` sends its messages. */
 export class Outbox {
@@ -62,8 +66,10 @@ export class Outbox {
   /** Does the work of `publish`, also in a synchronous SQLite transaction. */
   *publishSteps(tx: Transaction, message: OutboundMessage): Steps<Published> {
     const row = createRow(this.#options, withContext(this.store, message))
-    if (!(tx instanceof JoinedScope)) tx.beforeCommit(this.#flush, row)
-    else if (tx.store.dialect.name === 'postgres' && row.delayMs === 0 && row.lockId === undefined) {
+    if (!(tx instanceof JoinedScope)) {
+      tx.beforeCommit(this.#flush, row)
+      if (row.delayMs > 0) queuedDelays.set(tx, (queuedDelays.get(tx) ?? new Set<OutboxRow>()).add(row))
+    } else if (tx.store.dialect.name === 'postgres' && row.delayMs === 0 && row.lockId === undefined) {
       yield tx.runLast(insertOne(tx.store, this.name, row))
       this.#wakeAfter(tx, [row])
       yield* wait(failpoint('outbox.publish.flushed'))
@@ -72,10 +78,31 @@ export class Outbox {
   }
 
   /**
+   * Deletes a delayed message, and returns whether there was one. A relay locks the row before it moves it, so
+   * exactly one of them wins. Searches all outboxes, because a deploy may have changed the topic's broker.
+   */
+  *cancelSteps(tx: Transaction, topic: string, id: string): Steps<boolean> {
+    const queued = queuedDelays.get(tx)
+    const own = [...(queued ?? [])].filter((row) => row.id === id && row.topic === topic)
+    for (const row of own) {
+      queued?.delete(row)
+      cancelled.add(row)
+    }
+    const deleted = yield* query(
+      tx,
+      sql`delete from ${this.store.table('outbox_later')} where message_id = ${id} and topic = ${topic} returning id`,
+    )
+    return own.length + deleted.length > 0
+  }
+
+  /**
    * Inserts the queued messages before COMMIT. `beforeCommit` groups the messages by callback, so the
    * callback must always be the same function object.
    */
-  readonly #flush: Flush<OutboxRow> = async (tx, rows) => runSteps(this.#write(tx, rows));
+  readonly #flush: Flush<OutboxRow> = async (tx, rows) => {
+    const kept = rows.filter((row) => !cancelled.has(row))
+    return kept.length === 0 ? undefined : runSteps(this.#write(tx, kept))
+  };
 
   /**
    * Inserts the rows. If Holdfast opened the transaction, returns the last INSERT for the store to execute.

@@ -39,6 +39,7 @@ export const outboxTables: Ddl = ({ table, index }, { dialect, bigint }) => [
 ${MESSAGE}
 )${QUEUE_SETTINGS[dialect]}`,
   `create index ${index('outbox_later_due')} on ${table('outbox_later')} (partition_no, name, due_at_ms, id)`,
+  `create index ${index('outbox_later_message')} on ${table('outbox_later')} (message_id)`,
   `create table ${table('outbox_parked')} (
   name text not null,
   partition_no integer not null,

@@ -52,6 +52,7 @@ create table "holdfast_outbox_later" (
   headers text
 ) with (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 2000, autovacuum_vacuum_cost_delay = 0, autovacuum_analyze_scale_factor = 0, autovacuum_analyze_threshold = 20000);
 create index "holdfast_outbox_later_due" on "holdfast_outbox_later" (partition_no, name, due_at_ms, id);
+create index "holdfast_outbox_later_message" on "holdfast_outbox_later" (message_id);
 create table "holdfast_outbox_parked" (
   name text not null,
   partition_no integer not null,

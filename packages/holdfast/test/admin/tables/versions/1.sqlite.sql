@@ -44,6 +44,8 @@ create table if not exists "holdfast_outbox_later" (
 --> statement-breakpoint
 create index if not exists "holdfast_outbox_later_due" on "holdfast_outbox_later" (partition_no, name, due_at_ms, id);
 --> statement-breakpoint
+create index if not exists "holdfast_outbox_later_message" on "holdfast_outbox_later" (message_id);
+--> statement-breakpoint
 create table if not exists "holdfast_outbox_parked" (
   name text not null,
   partition_no integer not null,
