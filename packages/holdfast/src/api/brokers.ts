@@ -2,6 +2,7 @@
 
 import { checkArguments, hasMethods } from '../core/validation/arguments.ts'
 import type { Broker } from '../messaging/broker/broker.ts'
+import { passLog } from '../messaging/broker/broker-log.ts'
 import type { Internals, Transport } from './internals.ts'
 
 const opened = new WeakMap<Internals, Map<Transport, Promise<Broker>>>()
@@ -34,6 +35,7 @@ export async function brokerOf(owner: Internals, transport: Transport): Promise<
       'partitionsOf',
     )
     checkArguments('holdfast', isBroker)
+    passLog(broker, owner.log)
     return owner.wrapBroker?.(broker) ?? broker
   }
   const broker = brokers.get(transport) ?? open()

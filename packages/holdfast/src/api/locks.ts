@@ -4,7 +4,7 @@ import type { LockEngine } from '../concurrency/lock/engine.ts'
 import { LocalQueues } from '../concurrency/lock/local-queue.ts'
 import { EngineLocks, isTtlOf, type Locks } from '../concurrency/lock/locks.ts'
 import { storeLocks } from '../concurrency/lock/store/store-engine.ts'
-import type { Logger } from '../core/diagnostics/log.ts'
+import { consoleLog, type Logger } from '../core/diagnostics/log.ts'
 import { HoldfastError } from '../core/errors/errors.ts'
 import { checkArguments, isFunction, isName } from '../core/validation/arguments.ts'
 import {
@@ -40,7 +40,7 @@ export interface CreateLocksOptions {
    * holders. Default: host and process id.
    */
   readonly owner?: string
-  /** Receives warnings and errors. Default: the logger of `hf`. */
+  /** Receives warnings and errors. Default: the logger of `hf`, or the console. */
   readonly log?: Logger
 }
 
@@ -67,9 +67,19 @@ const LocksSchema = v.object({
  * await locks.withLock('invoice:42', (lock) => closeInvoice(42, lock))
  * ```
  */
-export function createLocks(hf: AnyHoldfast, options: CreateLocksOptions = {}): Locks {
-  const internals = internalsOf('createLocks', hf)
-  const { engine, listen, owner, log = internals.log } = resolveOptions('createLocks', LocksSchema, options)
+export function createLocks(hf: AnyHoldfast, options?: CreateLocksOptions): Locks
+/** Returns locks in Redis, etcd or ZooKeeper, without a database: `createLocks({ engine: redisLocks(client) })`. */
+export function createLocks(options: CreateLocksOptions & { readonly engine: LockEngine }): Locks
+export function createLocks(first: AnyHoldfast | CreateLocksOptions, options?: CreateLocksOptions): Locks {
+  const isAlone = options === undefined && (first as CreateLocksOptions | undefined)?.engine !== undefined
+  const hf = first as AnyHoldfast
+  const defaultLog = isAlone ? consoleLog : internalsOf('createLocks', hf).log
+  const {
+    engine,
+    listen,
+    owner,
+    log = defaultLog,
+  } = resolveOptions('createLocks', LocksSchema, isAlone ? (first as CreateLocksOptions) : options)
   if (engine !== undefined) {
     checkArguments(
       'createLocks',
@@ -77,6 +87,7 @@ export function createLocks(hf: AnyHoldfast, options: CreateLocksOptions = {}): 
     )
     return new EngineLocks(engine, log, owner, queuesOf(engine))
   }
+  const internals = internalsOf('createLocks', hf)
   internals.requireBackground('createLocks')
   const { store } = internals.home ?? internals
   if (listen !== undefined && store.dialect.notify === undefined) {

@@ -8,12 +8,13 @@ import {
   durationMs,
   type EntriesOf,
   flag,
-  log as logOption,
+  ownLog,
   resolveOptions,
   storedName,
   valueThat,
 } from '../../../core/validation/option-schemas.ts'
 import type { Broker, Message, PublishResult, SubscribeOptions } from '../broker.ts'
+import { brokerLog } from '../broker-log.ts'
 import { checkMessage, prefixSchema, resolveGroupOptions, resolveTopicOptions } from '../check.ts'
 import { BrokerConnection } from '../connection.ts'
 import { BrokerLifecycle } from '../lifecycle.ts'
@@ -66,7 +67,7 @@ export interface KafkaOptions {
    */
   readonly maxPayloadBytes?: number | undefined
   readonly clock?: Clock | undefined
-  /** Receives warnings and errors. Default: the console. */
+  /** Receives warnings and errors. Default: the `log` of `holdfast()`. */
   readonly log?: Logger | undefined
 }
 
@@ -89,7 +90,7 @@ const Options = v.object({
   requestTimeoutMs: v.optional(count(2_000, 600_000), 5_000),
   maxPayloadBytes: v.optional(count(1, 2 ** 30), 16 * 1024 * 1024),
   clock: v.optional(clockOption, systemClock),
-  log: logOption,
+  log: ownLog,
 } satisfies EntriesOf<KafkaOptions>)
 
 export interface KafkaBroker extends Broker {
@@ -120,7 +121,8 @@ export function kafkaBroker(driver: KafkaDriverLike, options: KafkaOptions): Kaf
       'the first argument must be the whole module @platformatic/kafka, version 1.35 or later',
   )
   const settings = resolveOptions('kafkaBroker', Options, options)
-  const { bootstrapBrokers, prefix, publishTimeoutMs, clock, log } = settings
+  const { bootstrapBrokers, prefix, publishTimeoutMs, clock } = settings
+  const { log, heir } = brokerLog(settings.log)
   const nameOf = (name: string): string => (prefix === undefined ? name : `${prefix}.${name}`)
   const startsTopic = `${prefix ?? 'holdfast'}.group-starts`
   /** The last known number of partitions of each topic. */
@@ -142,6 +144,7 @@ export function kafkaBroker(driver: KafkaDriverLike, options: KafkaOptions): Kaf
   })
 
   return {
+    ...heir,
     ...serverBroker({
       name: 'kafka',
       publishTimeoutMs,

@@ -10,10 +10,11 @@ import {
   type EntriesOf,
   flag,
   isAtMost,
-  log as logOption,
+  ownLog,
   resolveOptions,
 } from '../../../core/validation/option-schemas.ts'
 import type { Broker, Message, PublishResult, SubscribeOptions } from '../broker.ts'
+import { brokerLog } from '../broker-log.ts'
 import { checkMessage, prefixSchema, resolveTopicOptions } from '../check.ts'
 import { toWire } from '../envelope.ts'
 import { publishInKeyOrder } from '../in-key-order.ts'
@@ -58,7 +59,7 @@ export interface NatsOptions {
   /** The server redelivers a message that is not acknowledged within this time. Default 10,000. */
   readonly ackTimeoutMs?: number | undefined
   readonly clock?: Clock | undefined
-  /** Receives warnings and errors. Default: the console. */
+  /** Receives warnings and errors. Default: the `log` of `holdfast()`. */
   readonly log?: Logger | undefined
 }
 
@@ -74,7 +75,7 @@ const Options = v.pipe(
     deduplicationRetentionMs: v.optional(durationMs(), 120_000),
     ackTimeoutMs: v.optional(durationMs(), 10_000),
     clock: v.optional(clockOption, systemClock),
-    log: logOption,
+    log: ownLog,
   } satisfies EntriesOf<NatsOptions>),
   isAtMost('deduplicationRetentionMs', 'retentionMs'),
 )
@@ -118,11 +119,12 @@ export function natsBroker(client: NatsClient, options: NatsOptions = {}): NatsB
     deduplicationRetentionMs,
     ackTimeoutMs,
     clock,
-    log,
+    log: given,
   } = resolveOptions('natsBroker', Options, options)
   const { jetstream, headers } = client
   const streamOf = (topic: string): string => streamName(prefix === undefined ? topic : `${prefix}_${topic}`)
   const lifecycle = new BrokerLifecycle<ServerSubscription>('nats')
+  const { log, heir } = brokerLog(given)
   const { connection, close } = observeConnection(jetstream, { clock, log })
   const managers = new OncePerKey<JetStreamManagerLike>()
   const topics = new TopicCache<StreamLayout>(clock)
@@ -131,6 +133,7 @@ export function natsBroker(client: NatsClient, options: NatsOptions = {}): NatsB
   const lastUsedMs = new Map<string, number>()
 
   return {
+    ...heir,
     ...serverBroker({
       name: 'nats',
       publishTimeoutMs,

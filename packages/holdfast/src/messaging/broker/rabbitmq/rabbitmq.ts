@@ -11,10 +11,11 @@ import {
   type EntriesOf,
   flag,
   functionOf,
-  log as logOption,
+  ownLog,
   resolveOptions,
 } from '../../../core/validation/option-schemas.ts'
 import type { Broker, Message, PublishResult, SubscribeOptions } from '../broker.ts'
+import { brokerLog } from '../broker-log.ts'
 import { checkMessage, prefixSchema, resolveGroupOptions } from '../check.ts'
 import { publishInKeyOrder } from '../in-key-order.ts'
 import { BrokerLifecycle } from '../lifecycle.ts'
@@ -67,7 +68,7 @@ export interface RabbitMqOptions {
    */
   readonly maxPayloadBytes?: number | undefined
   readonly clock?: Clock | undefined
-  /** Receives warnings and errors. Default: the console. */
+  /** Receives warnings and errors. Default: the `log` of `holdfast()`. */
   readonly log?: Logger | undefined
 }
 
@@ -80,7 +81,7 @@ const Options = v.object({
   maxInFlight: v.optional(count(1, 10_000), 256),
   maxPayloadBytes: v.optional(count(1, 512 * 1024 * 1024), 16 * 1024 * 1024),
   clock: v.optional(clockOption, systemClock),
-  log: logOption,
+  log: ownLog,
 } satisfies EntriesOf<RabbitMqOptions>)
 
 export interface RabbitMqBroker extends Broker {
@@ -115,10 +116,19 @@ export function rabbitmqBroker(driver: RabbitConnectionLike, options: RabbitMqOp
     typeof driver?.acquire === 'function' || 'the first argument must be a Connection of rabbitmq-client',
   )
   const settings = resolveOptions('rabbitmqBroker', Options, options)
-  const { createTopics, mandatory, prefix, publishTimeoutMs, maxInFlight, maxPayloadBytes, clock, log } =
-    settings
+  const {
+    createTopics,
+    mandatory,
+    prefix,
+    publishTimeoutMs,
+    maxInFlight,
+    maxPayloadBytes,
+    clock,
+    log: given,
+  } = settings
   const exchangeOf = (topic: string): string => (prefix === undefined ? topic : `${prefix}.${topic}`)
   const lifecycle = new BrokerLifecycle<ServerSubscription>('rabbitmq')
+  const { log, heir } = brokerLog(given)
   const channels = new RabbitChannels(driver, { clock, log })
   const { connection } = channels
   const opening = new OncePerKey<PublisherChannel>()
@@ -130,6 +140,7 @@ export function rabbitmqBroker(driver: RabbitConnectionLike, options: RabbitMqOp
   let declaredUntil = connection.lost
 
   return {
+    ...heir,
     ...serverBroker({
       name: 'rabbitmq',
       publishTimeoutMs,

@@ -1,0 +1,14 @@
+import { consoleLog, type Log } from '../../core/diagnostics/log.ts'
+
+/** The method with which `holdfast()` gives its log to a broker. */
+const INHERIT_LOG = Symbol('inherit log')
+
+/** Returns the log of a broker: its own, or else the inherited one. Spread `heir` into the broker. */
+export function brokerLog(own: Log | undefined): { log: Log; heir: object } {
+  const log = { ...(own ?? consoleLog) }
+  return { log, heir: { [INHERIT_LOG]: (inherited: Log) => Object.assign(log, own ?? inherited) } }
+}
+
+export function passLog(broker: object, log: Log): void {
+  Reflect.get(broker, INHERIT_LOG)?.(log)
+}

@@ -1,0 +1,34 @@
+import { createLocks } from 'holdfast/lock'
+import { rabbitmqBroker } from 'holdfast/rabbitmq'
+import { redisLocks } from 'holdfast/redis'
+import { Redis } from 'ioredis'
+import { Connection } from 'rabbitmq-client'
+import { expect, it, onTestFinished, vi } from 'vitest'
+import { freshHoldfast } from '../../../../test/support/fresh-holdfast.ts'
+import { freePorts } from '../../../../test/support/ports.ts'
+import { describeWith, redisServer } from '../../../../test/support/servers.ts'
+
+describeWith(await redisServer(), 'locks in Redis', (url) => {
+  it('need no database', async () => {
+    const client = new Redis(url)
+    onTestFinished(() => client.disconnect())
+    const open = () => createLocks({ engine: redisLocks(client) })
+    const name = crypto.randomUUID()
+    expect(await open().withLock(name, () => open().tryAcquire(name))).toBeUndefined()
+  })
+})
+
+it('a broker logs to the log of holdfast()', async () => {
+  const connection = new Connection(`amqp://guest:guest@127.0.0.1:${await freePorts(1)}`)
+  onTestFinished(() => connection.unsafeDestroy())
+  const broker = rabbitmqBroker(connection)
+  const log = { warn: vi.fn(), error: vi.fn() }
+  await using fresh = await freshHoldfast('sqlite', { broker: () => broker, log })
+  void fresh.hf.worker([]).start()
+  await expect
+    .poll(() => {
+      connection.emit('connection.blocked', 'low on disk')
+      return log.warn.mock.calls.map(([message]) => message)
+    })
+    .toContain('RabbitMQ has blocked publishing')
+})
