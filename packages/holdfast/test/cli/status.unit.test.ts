@@ -101,13 +101,13 @@ GAVE UP: 2 dead letters of "order.placed", the oldest 90 s old
   after a fix: holdfast retry --cause 3fa2c19b70
 
 WARNING: 1 message waits; read it
-WARNING: sagas in partitions that no runner holds: 2; is a runner of their group running?
-WARNING: sagas that are due but not running: 1; check that a runner knows these sagas and has free capacity
+WARNING: sagas that no worker runs: 2
+WARNING: sagas that are due but not running: 1; check that a worker knows these sagas and has free capacity
 
 outbox   backlog  lag   failing  later
 default  12       61 s  1        2
 
-published 12.5/s, relayed 10/s, over 2.0 s
+published 12.5/s, sent 10/s, over 2.0 s
 
 queue topic   group    backlog  lag
 order.placed  kitchen  3        5.0 s
@@ -139,7 +139,7 @@ outbox/default  host-1  4 leases  1 to 4  3.0 s`)
     ],
     [busy, { maxLagMs: 70_000, maxDead: 2, maxStuck: undefined }, []],
     [busy, { maxLagMs: undefined, maxDead: 1, maxStuck: undefined }, ['2 gave up, and the limit is 1']],
-    [busy, { maxLagMs: undefined, maxDead: undefined, maxStuck: 3 }, ['sagas: 1 stuck, 3 without a runner']],
+    [busy, { maxLagMs: undefined, maxDead: undefined, maxStuck: 3 }, ['sagas: 1 stuck, 3 without a worker']],
     [quiet, { maxLagMs: 0, maxDead: 0, maxStuck: 0 }, []],
   ])('reports a bound only if it is exceeded', (status, bounds, problems) => {
     expect(exceededLimits(status, bounds)).toEqual(problems)

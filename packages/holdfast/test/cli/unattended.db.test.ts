@@ -42,7 +42,7 @@ describe.each(inThisRun(storeKinds))('unattended work on %s', (kind: StoreKind) 
         expect(await warnings()).toEqual([])
 
         await publish('order.placed')
-        expect(await warnings()).toEqual([expect.stringMatching(/in the outbox "default", and no relay/)])
+        expect(await warnings()).toEqual([expect.stringMatching(/in the outbox "default", and no worker/)])
         expect((await status('--max-lag', '1h')).code).toBe(0)
         const lagging = await status('--max-lag', '0s')
         expect([lagging.code, lagging.out]).toEqual([

@@ -34,7 +34,7 @@ export const doctorCommand: Command = {
     lease: {
       type: 'string',
       value: 'AGE',
-      summary: 'the shortest `ttlMs` of your relays and consumers; default 5s',
+      summary: 'the shortest `ttlMs` of your workers; default 5s',
     },
     'pool-size': {
       type: 'string',

@@ -21,7 +21,7 @@ export const statusCommand: Command = {
   ].join('\n'),
   options: {
     ...STORE_OPTIONS,
-    leases: { type: 'boolean', summary: 'also show which process holds which partitions' },
+    leases: { type: 'boolean', summary: 'also show which process holds which leases' },
     rates: {
       type: 'string',
       value: 'AGE',
@@ -35,7 +35,7 @@ export const statusCommand: Command = {
     'max-stuck': {
       type: 'string',
       value: 'N',
-      summary: 'exit with 1 if more than N sagas are stuck or have no runner',
+      summary: 'exit with 1 if more than N sagas are stuck or have no worker',
     },
     'max-dead': {
       type: 'string',
@@ -126,7 +126,7 @@ export function exceededLimits(found: Status, { maxLagMs, maxDead, maxStuck }: B
       .map(([subject, ageMs]) => `${subject} lags by ${printAge(ageMs)}`),
     ...(maxDead !== undefined && dead > maxDead ? [`${dead} gave up, and the limit is ${maxDead}`] : []),
     ...(maxStuck !== undefined && stuck + unheld + overdue > maxStuck
-      ? [`sagas: ${stuck} stuck, ${unheld + overdue} without a runner`]
+      ? [`sagas: ${stuck} stuck, ${unheld + overdue} without a worker`]
       : []),
   ]
 }

@@ -135,7 +135,11 @@ function timeouts({ settings }: PostgresFacts): DoctorFinding[] {
       ]
     if (ms >= SHORT_STATEMENT_MS) return [ok(check, found)]
     return [
-      warning(check, found, 'this timeout may interrupt the batches of a busy relay: raise it for this role'),
+      warning(
+        check,
+        found,
+        'this timeout may interrupt the batches of a busy worker: raise it for this role',
+      ),
     ]
   })
 }

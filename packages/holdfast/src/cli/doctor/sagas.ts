@@ -32,8 +32,8 @@ export function judgeSagas(facts: SagaFacts | undefined): DoctorFinding[] {
     findings.push(
       warning(
         'sagas-unheld',
-        `sagas whose partition no runner holds: ${unheld} of ${inFlight} in flight`,
-        'start a runner that knows these sagas, or find out why it cannot acquire its leases',
+        `sagas that no worker runs: ${unheld} of ${inFlight} in flight`,
+        'start a worker that has these sagas in its list, or see its log',
       ),
     )
   }
@@ -41,8 +41,8 @@ export function judgeSagas(facts: SagaFacts | undefined): DoctorFinding[] {
     findings.push(
       warning(
         'sagas-overdue',
-        `sagas that have been due for more than a minute, but that their runner has not loaded: ${overdue}`,
-        'the runner is at capacity or cannot reach the store; see its log and its option `concurrency`',
+        `sagas that have been due for more than a minute, but that their worker has not loaded: ${overdue}`,
+        'the worker is at capacity or cannot reach the store; see its log and its option `concurrency`',
       ),
     )
   }
@@ -57,5 +57,5 @@ export function judgeSagas(facts: SagaFacts | undefined): DoctorFinding[] {
   }
   return findings.length > 0
     ? findings
-    : [ok('sagas', `sagas in flight: ${inFlight}; none is stuck or without a runner`)]
+    : [ok('sagas', `sagas in flight: ${inFlight}; none is stuck or without a worker`)]
 }

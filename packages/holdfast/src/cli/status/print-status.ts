@@ -36,7 +36,7 @@ export function printStatus(
     rates === undefined
       ? []
       : [
-          `published ${rates.publishedPerSecond}/s, relayed ${rates.relayedPerSecond}/s, over ${printAge(rates.overMs)}`,
+          `published ${rates.publishedPerSecond}/s, sent ${rates.relayedPerSecond}/s, over ${printAge(rates.overMs)}`,
         ],
     section(
       '',
@@ -114,12 +114,10 @@ function printSagas(sagas: Status['sagas']): string[] {
 /** Returns warnings about sagas that no runner handles. */
 function sagaWarnings({ unheld, overdue, withoutWorker }: NonNullable<Status['sagas']>): string[] {
   return [
-    ...(unheld > 0
-      ? [`sagas in partitions that no runner holds: ${unheld}; is a runner of their group running?`]
-      : []),
+    ...(unheld > 0 ? [`sagas that no worker runs: ${unheld}`] : []),
     ...(overdue > 0
       ? [
-          `sagas that are due but not running: ${overdue}; check that a runner knows these sagas and has free capacity`,
+          `sagas that are due but not running: ${overdue}; check that a worker knows these sagas and has free capacity`,
         ]
       : []),
     ...withoutWorker.map(

@@ -36,7 +36,7 @@ describe.each(inThisRun(storeKinds))('operations on %s', (kind) => {
     }
     await publish()
     await publish()
-    await shows(/^ready: No relay/, /^ready: No relay/)
+    await shows(/^ready: No worker/, /^ready: No worker/)
     await using broker = storeQueue(store)
     const refusing = vi
       .spyOn(broker, 'publish')

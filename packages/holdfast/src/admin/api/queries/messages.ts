@@ -251,10 +251,10 @@ function explainMessageState(
   isHeld: boolean,
   nowMs: number,
 ): string {
-  const worker = PART_OF[state] === 'outbox' ? 'relay' : 'consumer'
+  const worker = PART_OF[state] === 'outbox' ? 'worker' : 'consumer'
   if (state === 'delayed' && Number(due_ms) > nowMs)
     return 'The message was published with a delay that has not passed.'
-  if (!isHeld) return `No ${worker} of "${source}" holds the partition of this message; start one.`
+  if (!isHeld) return `No ${worker} of "${source}" runs now. The message waits for a worker or a drain.`
   if (error !== null || failures > 0)
     return `${state === 'blocked' ? 'The broker refused the message' : 'The handler failed'}, and the ${worker} will retry: ${error ?? 'no reason is recorded'}`
   if (state === 'blocked' || state === 'parked')

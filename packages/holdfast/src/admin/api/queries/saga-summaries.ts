@@ -91,13 +91,12 @@ function explain(row: SummaryRow, dueAtMs: number | null, nowMs: number): string
   }
   if (Number(row.is_paused) === 1) return `an operator has paused the sagas named "${name}"`
   if (parseStatus(row.status).waitsFor === 'code') return `it waits for ${reason}`
-  if (runner === null)
-    return `no runner holds its partition ${row.partition_name}; start a runner that knows the saga "${name}"`
+  if (runner === null) return `it waits for a worker or a drain that has the saga "${name}" in its list`
   if (failure !== null) return `a call has failed and is retried: ${failure}`
-  if (row.held_epoch !== null) return `the runner ${runner} has it in memory`
+  if (row.held_epoch !== null) return `the worker ${runner} has it in memory`
   if (Number(row.is_queued) === 1) return 'it waits for a free slot under its concurrency or rate limit'
   if (dueAtMs === null && reason !== null) return `it waits for ${reason}`
   if (dueAtMs !== null && dueAtMs > nowMs)
     return `it waits until ${new Date(dueAtMs).toISOString()}${reason === null ? '' : `: ${reason}`}`
-  return `it is due, and the runner ${runner} has not loaded it yet`
+  return `it is due, and the worker ${runner} has not loaded it yet`
 }

@@ -73,8 +73,8 @@ export async function withoutRunner(reader: BoundedReader): Promise<Warning[]> {
     kind: 'saga',
     level: 'warning',
     subject: `saga "${name}"`,
-    found: `sagas named "${name}" have not ended, and no runner holds their partitions`,
-    advice: 'start a runner that knows this saga',
+    found: `sagas named "${name}" have not ended, and no worker runs them`,
+    advice: 'start a worker that has this saga in its list',
   }))
 }
 

@@ -82,8 +82,8 @@ export async function findUnrelayed(reader: BoundedReader): Promise<Unattended[]
     kind: 'outbox',
     level: 'warning',
     subject: `outbox "${row.name}"`,
-    found: `${waiting(row)} in the outbox "${row.name}", and no relay holds their partitions`,
-    advice: 'start a process with a relay of this outbox, or see why its relay does not work',
+    found: `${waiting(row)} in the outbox "${row.name}", and no worker sends them`,
+    advice: 'start a worker, or see its log',
     oldestAgeMs: waitingAgeMs(row),
   }))
 }
@@ -102,7 +102,7 @@ export async function findUnconsumed({ store }: BoundedReader): Promise<Unattend
     kind: 'group',
     level: 'warning',
     subject: `group "${row.group_name}" of topic "${row.topic}"`,
-    found: `${waiting(row)} in the topic "${row.topic}" for the group "${row.group_name}", and no consumer of this group holds their partitions`,
+    found: `${waiting(row)} in the topic "${row.topic}" for the group "${row.group_name}", and no consumer of this group handles them`,
     advice:
       'start a process with this consumer, or see why it does not work; if it is retired, run "holdfast consumers remove"',
     oldestAgeMs: waitingAgeMs(row),
@@ -118,7 +118,7 @@ export async function findUnattendedParked(reader: BoundedReader): Promise<Unatt
     kind: 'parked',
     level: 'warning',
     subject: `"${row.scope}" in topic "${row.topic}"`,
-    found: `${waiting(row)} for "${row.scope}" in the topic "${row.topic}", and no consumer of this group holds their partitions`,
+    found: `${waiting(row)} for "${row.scope}" in the topic "${row.topic}", and no consumer of this group handles them`,
     advice: 'start a process with this consumer; the broker does not deliver parked messages again',
     oldestAgeMs: waitingAgeMs(row),
   }))

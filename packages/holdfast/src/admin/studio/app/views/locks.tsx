@@ -24,7 +24,7 @@ export function LocksScreen({ params: { search = '' } }: { params: Params }) {
               {locksNote && <p class="notice warn">{locksNote}</p>}
               {locks ? <Holders locks={locks} search={search} /> : <NotInstalled />}
             </Panel>
-            <Panel title="Leases" hint="Divide partitions among relays, consumers and saga runners">
+            <Panel title="Leases" hint="Divide the work among the workers">
               {hasMoreLeases && <p class="notice warn">Searched only 1,000 leases.</p>}
               {leases ? (
                 <Leases leases={leases.filter(({ scope, name, owner }) => matches(scope, name, owner))} />

@@ -15,7 +15,7 @@ import { href, type Params, pick, queryOf } from '../route.ts'
 import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
 
 const STATES: Record<MessageState, string> = {
-  ready: 'Committed, and waiting for the relay',
+  ready: 'Committed, and waiting for a worker',
   blocked: 'Refused by the broker, or behind a refused message',
   delayed: 'Scheduled for a later time',
   queued: 'In the queue, and waiting for a consumer',

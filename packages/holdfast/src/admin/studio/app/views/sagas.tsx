@@ -30,7 +30,7 @@ const STATES: Record<SagaStateName, { title: string; tone: Tone; actions: readon
 export const WAITS: Record<SagaWait, string> = {
   operator: 'an operator',
   retry: 'a retry',
-  runner: 'a runner',
+  runner: 'a worker',
   code: 'matching code',
   reply: 'a reply',
   signal: 'a signal',
@@ -62,7 +62,9 @@ export function SagasScreen({ params }: { params: Params }) {
     groups && amount(sum(groups.filter((group) => group.state === state).map(({ count }) => count)))
   return (
     <>
-      <Heading title="Sagas">Admin of several steps, newest first. Open one to see its timeline.</Heading>
+      <Heading title="Sagas">
+        Operations of several steps, newest first. Open one to see its timeline.
+      </Heading>
       <div class="tabs">
         <a href={href('sagas')} aria-current={!params.state}>
           All
