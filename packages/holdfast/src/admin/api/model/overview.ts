@@ -25,6 +25,10 @@ export interface Now extends DeliveryOverview {
     readonly prepared: number
     readonly oldestAgeMs: number
   } | null
+  /** Whether this store has coordinated a two-phase commit, or has taken part in one. */
+  readonly usesTwoPhase: boolean
+  /** Whether this store has been a replica. */
+  readonly usesReplicas: boolean
   /** The number of conflicts between replicas in the last 24 hours. */
   readonly conflicts: Count | null
   readonly warnings: readonly Warning[]

@@ -1,5 +1,6 @@
 import { isHoldfastError } from '../../../core/errors/errors.ts'
 import { readGroupStats } from '../../../messaging/queue/stats.ts'
+import { sql } from '../../../store/sql/sql.ts'
 import type { DeliveryOverview, Now, Warning } from '../model.ts'
 import { ANY_PART, type BoundedReader, type Context, exactReader } from '../paging/reader.ts'
 import { findOldSnapshot, listBlockers, readDatabase } from './database.ts'
@@ -77,8 +78,20 @@ export async function readNow(context: Context): Promise<Now> {
       prepared: prepared.count,
       oldestAgeMs: Math.max(prepared.oldestAgeMs, ...logs.map(({ oldestAgeMs }) => oldestAgeMs)),
     },
+    usesTwoPhase:
+      prepared.count > 0 ||
+      (await read('two-phase', hasRows('two_phase_log', 'two_phase_receipt', 'two_phase_pruned'))) === true,
+    usesReplicas: (await read('replica', hasRows('replica_member', 'replica_record'))) === true,
     conflicts: await read('replica', (reader) => countConflictsSince(reader, reader.nowMs - DAY_MS)),
     warnings,
+  }
+}
+
+function hasRows(...tables: string[]) {
+  return async ({ store }: BoundedReader): Promise<boolean> => {
+    for (const name of tables)
+      if ((await store.read(sql`select 1 from ${store.table(name)} limit 1`)).length > 0) return true
+    return false
   }
 }
 

@@ -125,9 +125,10 @@ function Navigation({ current, now }: { current: string; now: Now | undefined })
     'dead-letters': [figures?.deadLetters, 'Dead letters'],
     sagas: [figures?.sagas, 'Stuck or failed sagas'],
   }
+  const isUnused: Record<string, boolean> = { 'two-phase': !now?.usesTwoPhase, replicas: !now?.usesReplicas }
   return (
     <nav aria-label="Views">
-      {SECTIONS.map(({ view, title, icon }) => {
+      {SECTIONS.filter(({ view }) => view === current || !isUnused[view]).map(({ view, title, icon }) => {
         const [count, meaning] = alerts[view] ?? []
         return (
           <a key={view} href={href(view)} aria-current={view === current ? 'page' : undefined}>

@@ -191,23 +191,29 @@ function Tiles({ now }: { now: Now }) {
         isCapped: twoPhase.unreachable.length > 0,
       }
     : figures.inDoubt
+  const isUnused: Partial<Record<keyof Figures, boolean>> = {
+    inDoubt: !now.usesTwoPhase && !inDoubt?.value,
+    conflicts: !now.usesReplicas,
+  }
   return (
     <div class="tiles">
-      {TILES.map(({ figure, title, meaning, link, tone, maxUsual = 0 }) => {
-        const count = { ...figures, inDoubt }[figure]
-        const text = count && (figure === 'lagMs' ? duration(count.value) : amount(count))
-        return (
-          <a
-            key={figure}
-            href={links[figure] ?? link ?? href('now')}
-            class={`tile ${count && count.value > maxUsual ? tone : 'plain'}`}
-          >
-            <h2>{title}</h2>
-            <b>{text ?? '–'}</b>
-            <p>{count ? meaning : 'Not available in this store'}</p>
-          </a>
-        )
-      })}
+      {TILES.filter(({ figure }) => !isUnused[figure]).map(
+        ({ figure, title, meaning, link, tone, maxUsual = 0 }) => {
+          const count = { ...figures, inDoubt }[figure]
+          const text = count && (figure === 'lagMs' ? duration(count.value) : amount(count))
+          return (
+            <a
+              key={figure}
+              href={links[figure] ?? link ?? href('now')}
+              class={`tile ${count && count.value > maxUsual ? tone : 'plain'}`}
+            >
+              <h2>{title}</h2>
+              <b>{text ?? '–'}</b>
+              <p>{count ? meaning : 'Not available in this store'}</p>
+            </a>
+          )
+        },
+      )}
     </div>
   )
 }
