@@ -18,6 +18,7 @@ from support import concurrently, on, raises
 
 from holdfast_client import Event, VersionConflictError, handle, next_version, publish
 from holdfast_client.django import update_versioned
+from holdfast_client.errors import UnsupportedError
 
 
 class Account(orm.declarative_base()):
@@ -149,3 +150,32 @@ def test_django_applies_one_of_several_concurrent_updates(stack, dishes):
     results = concurrently(stack, lambda _: update_versioned(copies.pop(), {"price": models.F("price") + 1}))
     assert results == ["None", *["VERSION_CONFLICT"] * 3]
     assert dishes.get(pk=dish.pk).price == 1
+
+
+@on("session")
+@pytest.mark.parametrize(
+    "hook",
+    [f"{when}_{what}" for when in ("before", "after") for what in ("flush", "insert", "update", "delete")]
+    + ["after_flush_postexec"],
+)
+def test_publish_works_during_a_flush(stack, hook):
+    stack.sql("insert into item values (1, 0, 1), (2, 0, 1)")
+
+    def announce(*_):
+        publish(db, "t", "e", 1, key="k")
+        with pytest.raises(UnsupportedError, match="during a flush"):
+            handle(db, Event("t", "e", 1, "m"), lambda _: None, consumer="c")
+
+    with stack.transaction() as db:
+        changed, deleted = db.get(Account, 1), db.get(Account, 2)
+        changed.n = 1
+        db.delete(deleted)
+        db.add(Account(id=3))
+        target = db if "flush" in hook else Account
+        sqlalchemy.event.listen(target, hook, announce)
+        try:
+            db.flush()
+        finally:
+            sqlalchemy.event.remove(target, hook, announce)
+        assert stack.counts("holdfast_outbox") == [0]
+    assert stack.counts("holdfast_outbox", "item") == [1, 2]

@@ -80,14 +80,23 @@ class SqlAlchemy(Database):
         return (await self._connection()).engine.url
 
     async def flush(self) -> None:
-        if self._is_session:
+        if self._is_session and not self._is_flushing():
             await settle(self.given.flush())
+
+    def _is_flushing(self) -> bool:
+        """A flush is not reentrant. SQLAlchemy's autoflush reads the same flag, which has no public name."""
+        session = self.given() if callable(self.given) else self.given  # a scoped session
+        return bool(getattr(getattr(session, "sync_session", session), "_flushing", False))
 
     def has_begun(self) -> bool:
         return bool(self.given.in_transaction())
 
     @asynccontextmanager
     async def savepoint(self) -> AsyncIterator[None]:
+        if self._is_flushing():
+            raise UnsupportedError(
+                "Holdfast cannot open a savepoint during a flush; call it outside the hook"
+            )
         async with AsyncExitStack() as stack:
             nested = await enter(stack, self.given.begin_nested(), self.is_async)
             await self._connection()  # a Session sends SAVEPOINT only when it is asked for its connection
