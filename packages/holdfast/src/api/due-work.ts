@@ -1,5 +1,6 @@
 /** Tells `worker.drain` whether the store has work that is due. */
 
+import { outboxSource } from '../messaging/dead-letters/source.ts'
 import { readRoute, unreadInQueue } from '../messaging/queue/route.ts'
 import { PAUSED } from '../primitives/lease/pause.ts'
 import { type Sql, sql } from '../store/sql/sql.ts'
@@ -114,5 +115,15 @@ function dueRows({ store, outbox, brokers }: Internals, all: readonly DefinedWor
           where source = ${`inbox/${group}`} and topic = ${topic} and retry_requested = 1`,
       ]
     }),
+  ]
+}
+
+/** Names everything that a worker with these definitions runs. */
+export function scopesOf({ outbox, brokers }: Internals, all: readonly DefinedWork[]): string[] {
+  return [
+    ...[outbox.name, ...brokers.keys()].map((name) => outboxSource(name)),
+    ...all.flatMap(({ saga }) => (saga ? scopeOf(saga.name) : [])),
+    ...all.flatMap(({ consumer }) => (consumer ? `inbox/${consumer.group}/${consumer.topic}` : [])),
+    ...all.flatMap(({ recurring }) => (recurring ? `schedule/${recurring.name}` : [])),
   ]
 }

@@ -8,6 +8,7 @@ import { resolveGroups } from '../messaging/inbox/consumer-life-cycle.ts'
 import { CONSUMER_TTL_MS } from '../messaging/inbox/consumer-options.ts'
 import { RELAY_TTL_MS } from '../messaging/outbox/relay/relay-options.ts'
 import { createQueue, type WorkerQueue } from '../messaging/queue/store-queue.ts'
+import { recordDrain } from '../primitives/lease/drained.ts'
 import { type Background, background } from '../primitives/worker/background.ts'
 import { every } from '../primitives/worker/every.ts'
 import { type GroupHealth, healthOfParts } from '../primitives/worker/group.ts'
@@ -15,7 +16,7 @@ import { runTogether } from '../primitives/worker/run-together.ts'
 import { requireSchema } from '../store/transaction/schema-check.ts'
 import { pruneBarriers } from '../workflows/saga/runner/retention.ts'
 import { SagaRunner } from '../workflows/saga/runner/runner.ts'
-import { hasDueWork, mayStayIdle } from './due-work.ts'
+import { hasDueWork, mayStayIdle, scopesOf } from './due-work.ts'
 import type { DefinedWork, Internals } from './internals.ts'
 import { MessageParts } from './message-parts.ts'
 import type { DrainOptions, ResolvedWorkerOptions } from './worker-options.ts'
@@ -165,6 +166,11 @@ export class WorkerRun {
       await this.#tolerate(orAbort(cleanUpFor(timeoutMs), late), late)
     const last = isIdle ? late : AbortSignal.timeout(HISTORY_TIMEOUT_MS)
     if (this.stopped === undefined) await this.#tolerate(this.#recordHistory(last), last)
+    if (isIdle && this.isDrain)
+      await this.#tolerate(
+        orAbort(recordDrain(this.#owner.store, scopesOf(this.#owner, this.#all)), last),
+        last,
+      )
     return isIdle
   }
 

@@ -1,6 +1,7 @@
 /** Finds sagas and schedules that a deploy keeps waiting. None of them has given up. */
 import { plural } from '../../../core/text/plural.ts'
 import { printAge } from '../../../core/text/print-age.ts'
+import { readDrainedScopes } from '../../../primitives/lease/drained.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import { IS_INTERRUPTED_OFTEN, IS_MISMATCHED } from '../../../workflows/saga/journal/tables.ts'
 import type { ScheduleView, Warning } from '../model.ts'
@@ -16,10 +17,13 @@ interface Delay extends Warning {
 const OVERDUE_MS = 2_000
 
 export async function findDelayedByDeploys(reader: BoundedReader): Promise<Delay[]> {
+  const drained = await readDrainedScopes(reader.store)
   return [
     ...(await findMismatched(reader)),
     ...(await findInterrupted(reader)),
-    ...(await readSchedules(reader)).filter(({ lagMs }) => lagMs > OVERDUE_MS).map(describeOverdue),
+    ...(await readSchedules(reader))
+      .filter(({ lagMs }) => lagMs > OVERDUE_MS)
+      .map((schedule) => describeOverdue(schedule, drained)),
   ]
 }
 
@@ -58,14 +62,16 @@ async function findInterrupted({ store }: BoundedReader): Promise<Delay[]> {
   })
 }
 
-function describeOverdue({ name, lagMs, isPaused, last }: ScheduleView): Delay {
+function describeOverdue({ name, lagMs, isPaused, last }: ScheduleView, drained: readonly string[]): Delay {
   const isOpen = last?.state === 'running' || last?.state === 'compensating'
+  const awaitsDrain = !isOpen && !isPaused && drained.includes(`schedule/${name}`)
+  const idle = awaitsDrain ? 'wait for the next drain' : 'start a worker that has it in its list'
   const unpaused = isOpen
     ? `it waits for the end of its run "${last.sagaId}"`
-    : 'start a worker that has it in its list, or run "holdfast schedules retire"'
+    : `${idle}, or run "holdfast schedules retire"`
   return {
     kind: 'schedule',
-    level: 'warning',
+    level: awaitsDrain ? 'note' : 'warning',
     subject: `schedule "${name}"`,
     found: `the schedule "${name}" is overdue by ${printAge(lagMs)}`,
     advice: isPaused ? 'it is paused; see "holdfast workers resume"' : unpaused,

@@ -259,5 +259,5 @@ function explainMessageState(
     return `${state === 'blocked' ? 'The broker refused the message' : 'The handler failed'}, and the ${worker} will retry: ${error ?? 'no reason is recorded'}`
   if (state === 'blocked' || state === 'parked')
     return 'The message waits behind a failed message with the same key.'
-  return `The ${worker} of "${source}" is running and has not finished this message yet.`
+  return `The ${worker} of "${source}" has not finished this message yet.`
 }

@@ -1,3 +1,4 @@
+import { drainedScopes } from '../../../primitives/lease/drained.ts'
 import { leaseEnd } from '../../../primitives/lease/heartbeat.ts'
 import { isPaused } from '../../../primitives/lease/pause.ts'
 import { sql } from '../../../store/sql/sql.ts'
@@ -66,7 +67,7 @@ async function countLate({ store }: BoundedReader) {
   const rows = await store.read<Record<'name' | 'oldest_due' | 'unheld' | 'overdue', unknown>>(
     // A woken saga has the `poll_at_ms` 0, so check `started_at_ms` too. Sagas with limits may wait for long.
     sql`select f.name, max(case when f.poll_at_ms <= f.now_ms then f.now_ms - f.due_at_ms end) as oldest_due,
-        sum(case when f.is_held or f.is_paused then 0 else 1 end) as unheld,
+        sum(case when f.is_held or f.is_paused or 'saga/' || f.name in (${drainedScopes(store)}) then 0 else 1 end) as unheld,
         sum(case when f.is_held and f.poll_at_ms < f.now_ms - ${OVERDUE_MS} and f.started_at_ms < f.now_ms - ${OVERDUE_MS}
           then 1 else 0 end) as overdue
       from (select s.name, case when s.flow_key is null and ${isFirstOfKey(store)} then s.poll_at_ms end as poll_at_ms, s.due_at_ms, s.started_at_ms, ${dialect.nowMs} as now_ms,

@@ -3,6 +3,7 @@ import { plural } from '../../../core/text/plural.ts'
 import { printAge } from '../../../core/text/print-age.ts'
 import { outboxOf, outboxSource } from '../../../messaging/dead-letters/source.ts'
 import { groupPartitions, removedBefore, topicsInLog } from '../../../messaging/queue/retention.ts'
+import { drainedScopes, readDrainedScopes } from '../../../primitives/lease/drained.ts'
 import { leaseEnd } from '../../../primitives/lease/heartbeat.ts'
 import { isPaused } from '../../../primitives/lease/pause.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
@@ -95,6 +96,7 @@ export async function findUnconsumed({ store }: BoundedReader): Promise<Unattend
     sql`select topic, group_name, sum((select count(*) ${pending})) as messages,
         ${store.dialect.nowMs} - min((select appended_at_ms ${pending} order by log_offset limit 1)) as oldest
       from ${groupPartitions(store)} and not ${isHeld(store, sql`'inbox/' || g.group_name || '/' || g.topic`, sql`p.number`)}
+        and 'inbox/' || g.group_name || '/' || g.topic not in (${drainedScopes(store)})
         and (select min(log_offset) ${pending}) is not null
       group by topic, group_name order by topic, group_name`,
   )
@@ -263,7 +265,7 @@ export async function withoutHolder<G extends { readonly key: unknown }>(
 ): Promise<G[]> {
   if (groups.length === 0) return []
   const { store, nowMs } = reader
-  const paused = await readPausedScopes(reader)
+  const excused = [...(await readPausedScopes(reader)), ...(await readDrainedScopes(store))]
   const scopes = [...new Set(groups.map(({ key }) => leaseOf(key)[0]))].flatMap((scope) =>
     outboxOf(scope) === undefined ? [scope] : [scope, `${scope}/members`],
   )
@@ -273,7 +275,7 @@ export async function withoutHolder<G extends { readonly key: unknown }>(
   return groups.filter(({ key }) => {
     const [scope, name] = leaseOf(key)
     return (
-      !paused.includes(scope) &&
+      !excused.includes(scope) &&
       !held.some(
         (lease) =>
           lease.scope === `${scope}/members` ||
