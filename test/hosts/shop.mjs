@@ -10,7 +10,10 @@ export function openShop(connectionString) {
   const hf = holdfast(pool)
   const orders = hf.topic('orders', { events: { paid: v.string() }, key: (dish) => dish })
   const kitchen = orders.consumer('kitchen', {
-    paid: (tx, dish) => tx.query('insert into tickets values ($1)', [dish]),
+    async paid(tx, dish) {
+      await new Promise((resolve) => setTimeout(resolve, 300)) // Holdfast pings a slow handler's transaction
+      await tx.query('insert into tickets values ($1)', [dish])
+    },
   })
   const checkout = hf.saga('checkout', async (s, dish) => {
     await s.transaction('reserve', async (tx) => void (await tx.query('update stock set n = n - 1')), {

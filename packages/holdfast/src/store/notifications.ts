@@ -8,6 +8,7 @@
 import { asBackgroundWork } from '../core/diagnostics/channels.ts'
 import type { Log } from '../core/diagnostics/log.ts'
 import { isHoldfastError } from '../core/errors/errors.ts'
+import { unref } from '../core/time/host-timers.ts'
 import { NotificationListener, type OpenListenClient } from './listener.ts'
 import { engineOf } from './orm/engine-of.ts'
 import type { Store } from './store.ts'
@@ -71,7 +72,7 @@ export class Announcer {
           )
         this.#isFailing = true
       }
-      await new Promise((resolve) => setTimeout(resolve, PACE_MS).unref())
+      await new Promise((resolve) => unref(setTimeout(resolve, PACE_MS)))
     }
     this.#isSending = false
   }

@@ -1,4 +1,5 @@
 import * as v from 'valibot'
+import { unref } from '../../core/time/host-timers.ts'
 import { checkArguments, hasMethods } from '../../core/validation/arguments.ts'
 import { type EntriesOf, functionOf, valueThat } from '../../core/validation/option-schemas.ts'
 import { INTERNALS } from '../../core/validation/private-keys.ts'
@@ -47,7 +48,7 @@ export function fromAdapter<Tx>(adapter: Adapter<Tx>, options?: AdapterOptions<N
             library: name,
             gate: new CommitGate(),
             send: sendThrough(adapter, tx as Tx),
-            afterCommit: (hook) => void setTimeout(hook, WAKE_DELAY_MS).unref(),
+            afterCommit: (hook) => void unref(setTimeout(hook, WAKE_DELAY_MS)),
           }),
         }
       : undefined

@@ -7,6 +7,7 @@
  * timer.
  */
 import { asOwnWork } from '../diagnostics/channels.ts'
+import { canShareTimers } from './host-timers.ts'
 
 /** Timeouts shorter than this get their timer immediately, because a delay would be noticeable. */
 const LONG_MS = 1_000
@@ -21,15 +22,13 @@ interface Armable {
 let pending: Armable[] = []
 let isScheduled = false
 const originalSetTimeout = globalThis.setTimeout
-/** workerd cancels a timer when its request ends, so requests cannot share one. */
-const isWorkerd = 'WebSocketPair' in globalThis
 
 /**
  * Schedules `alarm.arm()` to run within `LAZY_DELAY_MS`. Returns false if the timeout is short or
  * `setTimeout` is mocked. In those cases, the caller must arm the alarm itself.
  */
 export function armLazily(alarm: Armable, ms: number): boolean {
-  if (ms < LONG_MS || isWorkerd || globalThis.setTimeout !== originalSetTimeout) return false
+  if (ms < LONG_MS || !canShareTimers || globalThis.setTimeout !== originalSetTimeout) return false
   pending.push(alarm)
   if (!isScheduled) {
     isScheduled = true

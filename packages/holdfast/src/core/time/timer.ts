@@ -1,4 +1,5 @@
 import { type Clock, systemClock } from './clock.ts'
+import { unref } from './host-timers.ts'
 import { armLazily, cancelLazyArming } from './lazy-timers.ts'
 
 export interface Alarm {
@@ -33,7 +34,7 @@ class TimerAlarm implements Alarm {
   arm(): void {
     if (this.#isCancelled) return
     this.#timer = setTimeout(this.#act, this.#ms)
-    if (this.#idle) this.#timer.unref()
+    if (this.#idle) unref(this.#timer)
   }
 
   cancel(): void {

@@ -1,6 +1,7 @@
 /** The code for drivers that several adapters share. */
 import type { AdapterResult, AdapterStatement } from '../../api/adapter/adapter.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
+import { unref } from '../../core/time/host-timers.ts'
 import { transactionEndedError } from '../../store/orm/gate.ts'
 import type { Foreign } from '../../store/orm/watch.ts'
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
@@ -90,7 +91,7 @@ export function releaseLostConnections(pool: Foreign): void {
     client.once('end', discard)
     onFailedCommitOfPrisma(client, () => {
       const { release } = client // the pool creates a new function for each holder
-      setTimeout(() => client.release === release && discard(), RELEASE_TIMEOUT_MS).unref()
+      unref(setTimeout(() => client.release === release && discard(), RELEASE_TIMEOUT_MS))
     })
   })
 }

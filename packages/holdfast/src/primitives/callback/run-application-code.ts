@@ -12,6 +12,7 @@
  */
 import { asBackgroundWork } from '../../core/diagnostics/channels.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
+import { canShareTimers, unref } from '../../core/time/host-timers.ts'
 import { Deadline } from '../../store/engine/deadline.ts'
 import type { BegunTransaction, Store } from '../../store/store.ts'
 import { enclosingScopes, runAsCallbackOf } from '../../store/transaction/enclosing-scope.ts'
@@ -104,8 +105,9 @@ async function supervise<T>(
 ): Promise<Awaited<T>> {
   evidence.hasBegun = true
   evidence.connection = undefined // the store may repeat the transaction
-  for (const scope of scopes) open.set(scope, false)
-  pings ??= asBackgroundWork(() => setInterval(pingAll, PING_MS / 2).unref())
+  const pings: Pings = canShareTimers ? sharedPings : { open: new Map() }
+  for (const scope of scopes) pings.open.set(scope, false)
+  pings.timer ??= asBackgroundWork(() => unref(setInterval(() => pingAll(pings), PING_MS / 2)))
   try {
     // The callback of a two-phase commit runs outside the callbacks of its branches.
     const outer = enclosingScopes()
@@ -116,7 +118,7 @@ async function supervise<T>(
     evidence.connection = { lost: (await Promise.all(scopes.map((scope) => scope.ping()))).find(Boolean) }
     throw error
   } finally {
-    for (const scope of scopes) open.delete(scope)
+    for (const scope of scopes) pings.open.delete(scope)
     for (const scope of scopes) await scope.verify(evidence.connection === undefined)
   }
 }
@@ -127,17 +129,21 @@ async function supervise<T>(
  */
 const PING_MS = 250
 
-/** The transactions of running callbacks. The value is true after the first interval. */
-const open = new Map<OwnScope, boolean>()
-let pings: NodeJS.Timeout | undefined
+interface Pings {
+  /** The transactions of running callbacks. The value is true after the first interval. */
+  readonly open: Map<OwnScope, boolean>
+  timer?: NodeJS.Timeout | undefined
+}
+const sharedPings: Pings = { open: new Map() }
 
-function pingAll(): void {
+function pingAll(pings: Pings): void {
+  const { open } = pings
   for (const [scope, isDue] of open) {
     open.set(scope, !isDue)
     if (scope.hasEnded) open.delete(scope)
     else if (isDue) void scope.ping()
   }
   if (open.size > 0) return
-  clearInterval(pings)
-  pings = undefined
+  clearInterval(pings.timer)
+  pings.timer = undefined
 }

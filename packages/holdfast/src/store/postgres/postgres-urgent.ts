@@ -9,6 +9,7 @@
  * pending for the pool and one for the extra connection.
  */
 
+import { unref } from '../../core/time/host-timers.ts'
 import type { Expiry } from '../engine/deadline.ts'
 import type { OpenListenClient } from '../engine/listen-client.ts'
 import type { PgClientLike, PgPoolLike } from './postgres-client.ts'
@@ -150,10 +151,12 @@ class PoolOrExtraConnection implements UrgentConnections {
 
   /** Retries after one of the two pools failed to connect, because the other pool might stay full forever. */
   #retryLater(): void {
-    this.#retry ??= setTimeout(() => {
-      this.#retry = undefined
-      this.#serveWaiters()
-    }, RETRY_MS).unref()
+    this.#retry ??= unref(
+      setTimeout(() => {
+        this.#retry = undefined
+        this.#serveWaiters()
+      }, RETRY_MS),
+    )
   }
 
   #openExtra(): InspectablePool {

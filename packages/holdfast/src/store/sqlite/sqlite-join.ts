@@ -1,4 +1,5 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
+import { unref } from '../../core/time/host-timers.ts'
 import { borrowedClients } from '../engine/borrowed-client.ts'
 import type {
   SendToDriver,
@@ -109,7 +110,7 @@ function afterEnd(db: SqliteDatabaseLike, hook: () => void): void {
   waiting.set(db, hooks)
   const poll = (polls: number): void => {
     if (polls < END_POLLS_MAX && isOpen(db)) {
-      setTimeout(poll, END_POLL_MS, polls + 1).unref()
+      unref(setTimeout(poll, END_POLL_MS, polls + 1))
       return
     }
     waiting.delete(db)

@@ -2,6 +2,8 @@
  * An attempt can keep running after its saga has left memory, for example after a lost lease. This file
  * tracks such attempts. If the saga resumes in the same process, it waits for the attempt before retrying.
  */
+
+import { unref } from '../../../core/time/host-timers.ts'
 import type { CallRow } from '../journal/rows.ts'
 
 /**
@@ -20,9 +22,11 @@ const keyOf = (incarnation: number, { kind, step, inputHash }: CallIdentity): st
 function keepAttempt(incarnation: number, call: CallIdentity, attempt: Promise<unknown>): void {
   const key = keyOf(incarnation, call)
   attempts.set(key, attempt)
-  setTimeout(() => {
-    if (attempts.get(key) === attempt) attempts.delete(key)
-  }, KEEP_MS).unref()
+  unref(
+    setTimeout(() => {
+      if (attempts.get(key) === attempt) attempts.delete(key)
+    }, KEEP_MS),
+  )
 }
 
 export function takeAttempt(incarnation: number, call: CallIdentity): Promise<unknown> | undefined {
@@ -49,7 +53,7 @@ export function abandonAttempt(incarnation: number, call: CallIdentity, attempt:
     const running = abandoned.get(key)
     if (running?.delete(attempt) && running.size === 0) abandoned.delete(key)
   }
-  const timer = setTimeout(forget, ABANDONED_MS).unref()
+  const timer = unref(setTimeout(forget, ABANDONED_MS))
   attempt.then(forget, forget)
 }
 
