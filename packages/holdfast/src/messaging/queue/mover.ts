@@ -37,7 +37,7 @@ export function createMover(
     drainTimeoutMs: 0,
   }
   const about = {
-    name: 'relay',
+    name: 'outbox worker',
     fields: { outbox },
     clock: store.clock,
     log,

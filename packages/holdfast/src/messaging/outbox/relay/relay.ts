@@ -20,7 +20,7 @@ export function createRelay(store: Store, outbox: string, options: ResolvedRelay
   let loop: RelayLoop | undefined
   const worker = new BackgroundPart(
     {
-      name: 'relay',
+      name: 'outbox worker',
       fields: { outbox },
       clock: store.clock,
       log,

@@ -72,7 +72,7 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
 
   constructor(store: Store, options: ResolvedRunner) {
     const { log } = options
-    super({ name: 'saga runner', clock: store.clock, log, drainTimeoutMs: DRAIN_MS }, (life) =>
+    super({ name: 'saga worker', clock: store.clock, log, drainTimeoutMs: DRAIN_MS }, (life) =>
       this.#run(life),
     )
     this.#store = store

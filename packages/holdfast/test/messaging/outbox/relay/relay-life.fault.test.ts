@@ -69,11 +69,11 @@ describe.each(storeKinds)('a relay on %s', (kind) => {
     expect(relay.health().state).toBe('working')
     await relay.stop()
     expect(lines).toEqual([
-      expect.stringMatching(/^warn: could not run the relay; retrying: .*run "holdfast migrate"/),
+      expect.stringMatching(/^warn: could not run the outbox worker; retrying: .*run "holdfast migrate"/),
       expect.stringMatching(/^info: /),
       ...lines.slice(2),
     ])
-    expect(lines.at(-1)).toBe('info: the relay has stopped')
+    expect(lines.at(-1)).toBe('info: the outbox worker has stopped')
   })
 
   it('reports a broker that is unavailable, and recovers', async () => {
@@ -122,7 +122,7 @@ describe.each(storeKinds)('a relay on %s', (kind) => {
     await other[Symbol.asyncDispose]()
     await until(() => relay.health().state === 'failed')
     expect(relay.health().lastError).toContain('STORE_CLOSED')
-    expect(error).toHaveBeenCalledWith(expect.stringMatching(/the relay has ended/))
+    expect(error).toHaveBeenCalledWith(expect.stringMatching(/the outbox worker has ended/))
   })
 
   it.each([
