@@ -402,3 +402,15 @@ describe('actions', () => {
     expect(await command.stop()).toBe(0)
   })
 })
+
+it('hides two-phase commit and replicas until the store has used them', async () => {
+  const links = page.getByRole('link', { name: /Two-phase|Replicas|In doubt|Conflicts/ })
+  await open('now')
+  for (const name of ['Two-phase', 'Replicas'])
+    await page.getByRole('navigation').getByRole('link', { name }).waitFor()
+  await using fresh = await freshStore('sqlite')
+  using server = await listen(express().use(handlerWith({}, fresh.store)))
+  await page.goto(server.url)
+  await page.locator('.tiles').waitFor()
+  expect(await links.count()).toBe(0)
+})
