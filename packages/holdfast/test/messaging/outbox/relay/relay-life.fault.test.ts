@@ -69,7 +69,7 @@ describe.each(storeKinds)('a relay on %s', (kind) => {
     expect(relay.health().state).toBe('working')
     await relay.stop()
     expect(lines).toEqual([
-      expect.stringMatching(/^warn: could not run the outbox worker; retrying: .*run "holdfast migrate"/),
+      expect.stringMatching(/^warn: could not renew leases; retrying: .*run "holdfast migrate"/),
       expect.stringMatching(/^info: /),
       ...lines.slice(2),
     ])
