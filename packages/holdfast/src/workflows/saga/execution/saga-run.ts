@@ -63,6 +63,7 @@ export interface StuckReason extends ErrorRecord {
 }
 
 export class SagaRun {
+  parkedUntilMs: number | undefined
   readonly row: SagaRow
   readonly env: RunEnvironment
   /** Identifies the saga to participants. */
@@ -357,6 +358,7 @@ export class SagaRun {
     const { deadlineAtMs } = this.row
     const hasDeadline = deadlineAtMs !== null && this.cancellation.isPossible
     const earliest = Math.min(dueAtMs ?? Infinity, hasDeadline ? deadlineAtMs : Infinity)
+    this.parkedUntilMs = earliest
     const reason = this.#activity.reason
     await this.#leaveWith(
       this.change({ held: false, dueAtMs: earliest === Infinity ? null : Math.floor(earliest), reason }),

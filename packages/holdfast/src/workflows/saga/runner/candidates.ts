@@ -9,11 +9,14 @@ import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../../store/store.ts'
 import type { AnySaga } from '../definition.ts'
 import { isFirstOfKey } from '../journal/debounce.ts'
+import { dueFrom } from './due-floor.ts'
 import { stoppingPartitions } from './pass-on.ts'
 import { begunInWindow } from './rates.ts'
 import { type Candidate, freeSlots, type Usage } from './schedule.ts'
 
 export interface Search {
+  /** See due-floor.ts. It applies only to the runner's own partitions. */
+  readonly floorMs?: number | undefined
   /** The number of sagas that the runner can load. */
   readonly room: number
   /** Sagas with this many crashes are left out. */
@@ -38,13 +41,13 @@ export function readHeads(
     partitions.map((name) => [name]),
   )
   const below = (urgency: Sql) =>
-    sql`(select urgency from ${table('saga')} where partition_name = g.part and urgency < ${urgency} and poll_at_ms is not null
+    sql`(select urgency from ${table('saga')} where partition_name = g.part and urgency < ${urgency} and poll_at_ms is not null${dueFrom(search.floorMs)}
       order by urgency desc limit 1)`
   const lanes = sql`lanes as (select g.part, ${below(sql`100000`)} as urgency from ${given}
     union all select g.part, ${below(sql`g.urgency`)} from lanes as g where g.urgency is not null)`
   // A stopping runner loads nothing, so no slot must stay free for its sagas.
   const isOpen = limited ? sql` and lane.part not in ${stoppingPartitions(tx.store, limited.name)}` : sql``
-  const inLane = sql`partition_name = lane.part and urgency = lane.urgency${isOpen}`
+  const inLane = sql`partition_name = lane.part and urgency = lane.urgency${isOpen}${dueFrom(search.floorMs)}`
   const heads = headsOf(tx.store, sql`lanes`, inLane, search)
   return read(
     tx,

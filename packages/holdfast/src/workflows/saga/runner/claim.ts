@@ -23,6 +23,7 @@ export interface ClaimedSaga {
 interface ClaimOptions extends Omit<Capacity, 'partitions'> {
   /** The leases of the partitions that have due sagas. */
   readonly held: readonly HeldLease[]
+  readonly floorMs?: number
   readonly known: ReadonlyMap<string, AnySaga>
 }
 
@@ -84,7 +85,7 @@ async function pick(
   const add = (found: readonly Candidate[]): void => {
     for (const saga of found) candidates.set(saga.id, saga)
   }
-  if (unlimited.length > 0) add(await readHeads(tx, unlimited, search))
+  if (unlimited.length > 0) add(await readHeads(tx, unlimited, { ...search, floorMs: options.floorMs }))
   await lockLimits(tx, limited)
   const usages = new Map<string, Usage>()
   for (const saga of limited) {

@@ -4,6 +4,7 @@ import { sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import { ownedNames } from '../journal/owned-leases.ts'
 import { CANCEL, type Signal, type SignalRow, selectSignals, toSignal } from '../journal/signals.ts'
+import { dueFrom, HAS_OLD_SNAPSHOT, sentFrom } from './due-floor.ts'
 
 export interface PollResult {
   /** The partitions that have due sagas. */
@@ -13,10 +14,19 @@ export interface PollResult {
   readonly nowMs: number
   /** The time until the next known work: 0 or less if it is due, and Infinity if there is none. */
   readonly idleMs: number
+  /** The time of the first waiting saga or unread event, or Infinity. */
+  readonly earliestMs: number
+  /** Only a sweep looks for one. */
+  readonly hasOldSnapshot: boolean
 }
 
 /** Checks these partitions for work, with two index lookups each. */
-export async function pollPartitions(store: Store, partitions: readonly string[]): Promise<PollResult> {
+export async function pollPartitions(
+  store: Store,
+  partitions: readonly string[],
+  floorMs = 0,
+  isSweep = false,
+): Promise<PollResult> {
   const { dialect, table } = store
   const given = dialect.rowsAs(
     'g',
@@ -24,10 +34,10 @@ export async function pollPartitions(store: Store, partitions: readonly string[]
     partitions.map((name) => [name]),
   )
   const rows = await store.read<{ part: string | null; due_at_ms: unknown; unread: unknown }>(
-    sql`select null as part, ${dialect.nowMs} as due_at_ms, null as unread union all
+    sql`select null as part, ${dialect.nowMs} as due_at_ms, ${isSweep && dialect.name === 'postgres' ? HAS_OLD_SNAPSHOT : sql`null`} as unread union all
       select * from (select g.part,
-        (select poll_at_ms from ${table('saga')} where partition_name = g.part and poll_at_ms is not null and urgency >= 0 order by poll_at_ms limit 1) as due_at_ms,
-        (select number from ${table('saga_signal')} where unread_in between g.part and g.part order by unread_in, number limit 1) as unread
+        (select poll_at_ms from ${table('saga')} where partition_name = g.part and poll_at_ms is not null and urgency >= 0${dueFrom(floorMs)} order by poll_at_ms limit 1) as due_at_ms,
+        (select number from ${table('saga_signal')} where unread_in between g.part and g.part${sentFrom(floorMs)} order by unread_in, number limit 1) as unread
       from ${given} limit ${partitions.length}) as found where due_at_ms is not null or unread is not null`,
   )
   const nowMs = Number(rows.find(({ part }) => part === null)?.due_at_ms)
@@ -37,6 +47,12 @@ export async function pollPartitions(store: Store, partitions: readonly string[]
     due: partsWhere(({ due_at_ms }) => due_at_ms !== null && Number(due_at_ms) <= nowMs),
     unread: partsWhere(({ unread }) => unread !== null),
     nowMs,
+    earliestMs: Math.min(
+      ...rows.flatMap((row) =>
+        row.part === null ? [] : [Number(row.due_at_ms ?? Infinity), Number(row.unread ?? Infinity) / 1_000],
+      ),
+    ),
+    hasOldSnapshot: rows.some(({ part, unread }) => part === null && unread !== null),
     idleMs: Math.min(
       ...rows
         .filter(({ part }) => part !== null)
@@ -48,14 +64,18 @@ export async function pollPartitions(store: Store, partitions: readonly string[]
 export const EVENTS_MAX = 200
 
 /** Reads the oldest unread events of these partitions. They stay unread until `markRead`. */
-export async function readEvents(store: Store, partitions: readonly string[]): Promise<Signal[]> {
+export async function readEvents(
+  store: Store,
+  partitions: readonly string[],
+  floorMs = 0,
+): Promise<Signal[]> {
   const { dialect, table } = store
   const given = dialect.rowsAs(
     'g',
     [{ name: 'part', type: 'text' }],
     partitions.map((name) => [name]),
   )
-  const oldest = sql`unread_in between g.part and g.part order by unread_in, number limit (select ${sql.raw(`${EVENTS_MAX}`)})`
+  const oldest = sql`unread_in between g.part and g.part${sentFrom(floorMs)} order by unread_in, number limit (select ${sql.raw(`${EVENTS_MAX}`)})`
   const heads = dialect.lateral
     ? sql`${given} cross join lateral (${selectSignals(store, oldest)}) as e`
     : sql`${given} cross join ${table('saga_signal')} as e on e.number in (select number from ${table('saga_signal')} where ${oldest})`

@@ -10,6 +10,7 @@ import type { Guard } from '../journal/journal-statements.ts'
 import { sagaOfPartition } from '../journal/rows.ts'
 import type { Signal } from '../journal/signals.ts'
 import { type ClaimedSaga, claim } from './claim.ts'
+import { DueFloor } from './due-floor.ts'
 import { EVENTS_MAX, markRead, type PollResult, pollPartitions, readEvents } from './events.ts'
 import { markOverdue } from './overdue.ts'
 import { guardOf, type Partitions } from './partitions.ts'
@@ -38,6 +39,7 @@ const OVERDUE_MS = 1_000
 export class SagaLoader {
   /** From the latest poll. See `PollResult`. */
   idleMs = 0
+  readonly floor = new DueFloor()
   readonly #parts: LoaderOptions
   /** The store's clock minus the monotonic clock of this process. Undefined before the first poll. */
   #offsetMs: number | undefined
@@ -70,12 +72,13 @@ export class SagaLoader {
     const { store, partitions, runs, scheduled } = this.#parts
     const held = partitions.open()
     const names = held.map((lease) => lease.name)
-    const { due, unread } = await this.#pollPartitions(names)
+    const isSweep = names.length > 0 && store.clock.monotonic() >= this.#sweepAtMs
+    const { due, unread } = await this.#pollPartitions(names, isSweep)
     if (names.length === 0) return false
     const { clock } = store
     if (clock.monotonic() >= this.#sweepAtMs) {
       this.#sweepAtMs = clock.monotonic() + SWEEP_MS
-      await this.#sweep(held)
+      await this.#sweep(held).finally(() => this.floor.lower())
       return true
     }
     // Events can make sagas due, so the next poll follows immediately.
@@ -109,10 +112,11 @@ export class SagaLoader {
       )
   }
 
-  async #pollPartitions(names: readonly string[]): Promise<PollResult> {
+  async #pollPartitions(names: readonly string[], isSweep: boolean): Promise<PollResult> {
     const { store } = this.#parts
     const askedAtMs = store.clock.monotonic()
-    const found = await pollPartitions(store, names)
+    const found = await this.floor.poll((floorMs) => pollPartitions(store, names, floorMs, isSweep))
+    if (isSweep) this.floor.hasOldSnapshot = found.hasOldSnapshot
     const offsetMs = Math.round(found.nowMs - (askedAtMs + store.clock.monotonic()) / 2)
     this.#wasClockSetBack ||= offsetMs < (this.#offsetMs ?? offsetMs) - CLOCK_TOLERANCE_MS
     this.#offsetMs = offsetMs
@@ -139,7 +143,7 @@ export class SagaLoader {
    */
   async #deliverEvents(held: readonly HeldLease[], partitions: readonly string[]): Promise<boolean> {
     const { store, runs } = this.#parts
-    const events = await readEvents(store, partitions)
+    const events = await readEvents(store, partitions, this.floor.ms)
     await failpoint('saga.events')
     const byRun = new Map<SagaRun, Signal[]>()
     const others: Signal[] = []
@@ -150,6 +154,7 @@ export class SagaLoader {
     }
     for (const [run, signals] of byRun) run.receive(signals)
     const delivered = [...byRun.values()].flat()
+    if (others.length > 0) this.floor.lower()
     const marked = await markRead(store, held, { delivered, others })
     if (marked < events.length) {
       const numbers = events.map(({ number }) => number)
@@ -165,6 +170,7 @@ export class SagaLoader {
       return await claim(store, {
         held: partitions.open().filter(({ name }) => due.includes(name)),
         known,
+        floorMs: this.floor.ms,
         shares: runs.shares.copy(),
         suspects: this.#suspects.filter((run) => !run.idle).map(({ row }) => row.crashes),
         isLeaving: (id) => runs.has(id),

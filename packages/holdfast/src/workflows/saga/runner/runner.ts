@@ -199,7 +199,10 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
   async #run(life: Life): Promise<void> {
     const [store, options] = [this.#store, this.#options]
     const partitions = new Partitions(life, store, options, {
-      onOpen: () => this.#wakeup.notify(),
+      onOpen: () => {
+        this.#working?.loader.floor.lower()
+        this.#wakeup.notify()
+      },
       onDrain: (partition) => this.#drain(partition),
       onLost: (lease) => this.#lost(lease),
     })
@@ -338,6 +341,7 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
     if (!this.#runs.remove(run, ended)) return
     const { id, flowKey, crashes } = run.row
     if (ended !== undefined) announceResult(this.#store, id, ended)
+    else this.#working?.loader.floor.lower(run.parkedUntilMs)
     // Poll now, because this saga might be due again, or other sagas might be waiting for its place.
     if (ended === undefined || this.#runs.isBehind || flowKey !== null || crashes > 0) this.#wakeup.notify()
   }
