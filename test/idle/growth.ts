@@ -11,7 +11,7 @@ export const times = <T>(length: number, make: (i: number) => T): T[] =>
   Array.from({ length }, (_, i) => make(i))
 
 type Hf = ReturnType<Process['open']>
-export const topicOf = (hf: Hf, name = 'orders') =>
+const topicOf = (hf: Hf, name = 'orders') =>
   hf.topic(name, { events: { placed: v.number() }, key: (n) => `k${n}` })
 const idleConsumers = (hf: Hf, count: number) =>
   times(count, (i) => topicOf(hf, `idle${i}`).consumer('c', { placed() {} }))

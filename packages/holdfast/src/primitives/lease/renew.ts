@@ -9,7 +9,7 @@ export interface LeaseRow extends GrantedRow {
   readonly is_renewed?: number
 }
 
-export interface Heartbeat {
+interface Heartbeat {
   readonly id: string
   readonly ttlMs: number
   readonly isNew: boolean
