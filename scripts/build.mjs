@@ -19,7 +19,7 @@ import { filesUnder, PACKAGES, root, runOrExit } from './tool.mjs'
 const STAMP = join(root, 'dist/inputs.txt')
 // The npm package and the Python package ship the same Thrift IDL file.
 const IDL = 'clients/python/src/holdfast_client/holdfast.thrift'
-const PYTHON_ADAPTER = 'hunt/adapters/python/sitecustomize.py'
+const ADAPTERS = ['hunt/adapters/python', 'hunt/adapters/ruby']
 
 const inputs = [
   ...PACKAGES.flatMap((folder) => [...filesUnder(`${folder}/src`, ''), `${folder}/tsconfig.build.json`]),
@@ -45,9 +45,9 @@ await import('./build-studio.mjs')
 await import('./build-python-tables.mjs')
 await import('./build-commonjs.mjs')
 copyFileSync(join(root, IDL), join(root, 'packages/holdfast/dist/holdfast.thrift'))
-cpSync(
-  join(root, 'packages/devtools/src', PYTHON_ADAPTER),
-  join(root, 'packages/devtools/dist', PYTHON_ADAPTER),
-)
+for (const folder of ADAPTERS)
+  cpSync(join(root, 'packages/devtools/src', folder), join(root, 'packages/devtools/dist', folder), {
+    recursive: true,
+  })
 chmodSync(join(root, 'packages/holdfast/dist/cli/main.js'), 0o755)
 writeFileSync(STAMP, state)

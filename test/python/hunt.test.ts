@@ -57,3 +57,12 @@ it("records Flask's test client, finds the database in a file, and blocks a paym
   expect(err).toContain(`POST /pay calls ${stub.host}`)
   expect(stub.calls).toBe(1)
 })
+
+it('forks a test of FastAPI, with its event loop and the prepared statements of asyncpg', async () => {
+  const user = await shop()
+  const args = [...QUICK, '--fresh', '--', 'python', '-m', 'pytest', 'fastapi_shop.py']
+  const broken = await user.run(args, env)
+  expect(JSON.parse(broken.out).races, broken.all).toHaveLength(4)
+  const repaired = await user.run(args, { ...env, FIXED: '1' })
+  expect(repaired.code, repaired.all).toBe(0)
+})

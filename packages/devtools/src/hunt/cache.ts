@@ -10,13 +10,13 @@ import type { Pair } from './predict.ts'
 /** How far the search of a pair has got. */
 type Progress =
   | { readonly kind: 'clean'; readonly runs: number }
-  | { readonly kind: 'apart' | 'unknown'; readonly reason: string }
-  /** `variants` holds the results so far, one for each entry of `Pair.variants`. */
-  | { readonly kind: 'untried'; readonly reason: string; readonly variants?: readonly CachedPairResult[] }
+  | { readonly kind: 'apart' | 'unknown' | 'untried'; readonly reason: string }
 
 /** A pair of any kind can have findings, because each of its variants is searched on its own. */
 export type CachedPairResult = Progress & {
   readonly findings: readonly HuntFinding[]
+  /** The results so far, one for each entry of `Pair.variants`. */
+  readonly variants?: readonly CachedPairResult[]
   /** Observations that are not findings. */
   readonly remarks?: readonly string[]
 }

@@ -5,8 +5,10 @@
  * application are started, which are called a host. A copy of a test command is paused at a point called an entry.
  * Starting the command is slow, so each host tries all unfinished jobs, including jobs from other test files.
  * A job is finished when it has a verdict, or when all of its own entries have been tried.
+ * Each pair gets a brief search before any gets a full one.
  */
 
+import { plural } from 'holdfast/internal'
 import type { RaceFinding, RaceReport } from '../race/index.ts'
 import { byHarm } from '../race/oracle/harm.ts'
 import { hasKind } from '../sql/analyze.ts'
@@ -14,7 +16,7 @@ import { shapeOf } from '../sql/format.ts'
 import type { Accepted } from './accepted.ts'
 import type { CachedPairResult } from './cache.ts'
 import { checkForCrash } from './crash/finding.ts'
-import { CRASH } from './crash/suspects.ts'
+import { CRASH, crashScenarioOf } from './crash/suspects.ts'
 import {
   covers,
   findingId,
@@ -24,15 +26,17 @@ import {
   huntFindingOf,
   idPrefixOf,
 } from './finding.ts'
+import { imagesOf, planImages } from './images.ts'
 import type { Project } from './launch.ts'
 import { minimize } from './minimize.ts'
 import { type Action, digest, type HuntScenario, type PairVerdict, type StopCondition } from './model.ts'
-import { type Pair, pathOf, type Variant } from './predict.ts'
+import { grouped, type Pair, pathOf, type Variant } from './predict.ts'
 import { writeRaceFile } from './race-file.ts'
 import type { HuntRecording } from './record.ts'
 import { standingOf } from './report/report.ts'
 import { canRunAt, entriesOf, scenarioOf } from './scenario.ts'
 import { type Host, startingText, withHost } from './search/host.ts'
+import { BRIEF_RUNS } from './search/searcher.ts'
 import { withoutSecrets } from './secrets.ts'
 
 export interface ConfirmPairOptions {
@@ -77,7 +81,7 @@ const UNTRIED: CachedPairResult = {
 }
 /** The fraction of the time limit that is reserved for trying remedies after a race is confirmed. */
 const REMEDY_SHARE = 0.2
-/** The checks for crashes come first. Checks that exceed this fraction of the time limit come last. */
+/** The checks for crashes follow the brief searches. Checks that exceed this fraction of the time limit come last. */
 const CRASH_SHARE = 0.25
 const START_MS = 60_000
 const PROGRESS_MS = 5_000
@@ -88,6 +92,9 @@ export class Confirmation {
   readonly #options: ConfirmPairOptions
   readonly #jobs: readonly Job[]
   readonly #racedPaths = new Map<Pair, Set<string>>()
+  /** The best job of each pair that has had no search yet. */
+  readonly #unseen: Set<Job>
+  #searches = 0
   #beganMs = performance.now()
   #reportedMs = performance.now()
 
@@ -127,6 +134,20 @@ export class Confirmation {
         }),
       )
       .sort((a, b) => b.score - a.score)
+    const open = this.#jobs.filter(({ entries }) => entries.length > 0)
+    const best = [
+      ...grouped(
+        open.filter(({ pair }) => pair.names[1] !== CRASH),
+        ({ pair }) => pair.id,
+      ).values(),
+    ].map(([job]) => job as Job)
+    this.#unseen = new Set(best.length > 1 && options.schedules !== BRIEF_RUNS ? best : [])
+    const forked = [...new Set([...best, ...open])].filter(({ variant }) => variant[0].image !== undefined)
+    const needs = forked.map(({ pair, variant }) =>
+      imagesOf(pair.names[1] === CRASH ? crashScenarioOf(variant[0], recording.calls) : { actions: variant }),
+    )
+    for (const [at, entries] of planImages(needs, recording.calls).entries())
+      (forked[at] as Job).entries = entries
   }
 
   async run(): Promise<void> {
@@ -134,7 +155,7 @@ export class Confirmation {
     const { exitCode, durationMs } = this.#recording
     const startMs = START_MS + (exitCode === undefined ? Math.min(durationMs, START_MS) : 2 * durationMs)
     while (this.#secondsLeft() > 0) {
-      const job = this.#jobs.find(({ entries }) => entries.length > 0)
+      const job = [...this.#unseen, ...this.#jobs].find(({ entries }) => entries.length > 0)
       if (job === undefined) return
       const [[entry], [call]] = [job.entries as [StopCondition], job.variant]
       progress(startingText(entry))
@@ -156,11 +177,11 @@ export class Confirmation {
     const [worst] = ['unknown', 'untried'].flatMap((kind) => results.filter((one) => one.kind === kind))
     const runs = results.reduce((sum, one) => sum + (one.kind === 'clean' ? one.runs : 0), 0)
     const all = {
+      variants: results,
       findings: this.#findingsOf(pair),
       remarks: [...new Set(results.flatMap(({ remarks = [] }) => remarks))],
     }
     if (pair.names[1] === CRASH && all.findings.length > 0) all.remarks = []
-    if (worst?.kind === 'untried') return { ...worst, variants: results, ...all }
     return { ...(worst ?? (runs > 0 ? { kind: 'clean', runs } : (results[0] as CachedPairResult))), ...all }
   }
 
@@ -180,8 +201,16 @@ export class Confirmation {
     const found: Found[] = []
     const hasStarted = host.isAlive
     const crashes = this.#jobs.filter(({ pair }) => pair.names[1] === CRASH)
-    for (const [at, job] of [...this.#jobs, ...crashes].entries()) {
-      if (at < crashes.length && this.#secondsLeft() < budget * (1 - CRASH_SHARE)) continue
+    const brief = [...this.#unseen]
+    const pairs = this.#jobs.filter(({ pair }) => pair.names[1] !== CRASH)
+    let crashEndMs = 0
+    for (const [at, job] of [...brief, ...crashes, ...pairs, ...crashes].entries()) {
+      if (at === brief.length) {
+        // Pairs that need other images get their brief search first.
+        if (hasStarted && entry.isForked && this.#unseen.size > 0) break
+        crashEndMs = performance.now() + budget * CRASH_SHARE * 1_000
+      }
+      if (crashes[at - brief.length] === job && performance.now() > crashEndMs) continue
       const seconds = this.#secondsLeft() - (remedies && found.length > 0 ? budget * REMEDY_SHARE : 0)
       if (seconds <= 0 || (hasStarted && !host.isAlive)) break
       this.#reportProgress()
@@ -198,23 +227,41 @@ export class Confirmation {
     const isOwn = rest.length < job.entries.length
     if (!isOwn && (rest.length === 0 || job.result !== UNTRIED || !canRunAt(job.variant, entry)))
       return undefined
+    if (!isOwn && entry.isForked && job.pair.names[1] === CRASH) return undefined
     if (job.pair.names[1] === CRASH) return void (await this.#tryCrash(host, entry, job, isOwn, rest))
     const scenario = scenarioOf(job.variant, this.#recording.calls)
+    const [key, isBrief] = [++this.#searches, this.#unseen.delete(job)]
     const verdict = await host.search({
-      key: this.#jobs.indexOf(job),
+      key,
+      isBrief,
       scenario,
       // An accepted finding must not end the search.
       stopsEarly: acceptedIdsOf(job.pair, accepted).length === 0,
       options: { seconds, remedies: false, ...(schedules !== undefined && { schedules }) },
-      expected: isOwn
-        ? undefined
-        : job.variant[0].statements.flatMap(({ text }) => (hasKind({ text }, 'query') ? shapeOf(text) : [])),
+      expected:
+        isOwn || entry.isForked
+          ? undefined
+          : job.variant[0].statements.flatMap(({ text }) =>
+              hasKind({ text }, 'query') ? shapeOf(text) : [],
+            ),
     })
+    if (verdict.kind === 'searched') {
+      const isSettled = !isBrief || settles(verdict.report, job.pair, accepted)
+      if (isSettled) job.entries = []
+      if (!isSettled && verdict.report.finding === undefined) return undefined
+      const race = await this.#keep(host, job, verdict, { entry, scenario })
+      if (!isSettled && race === undefined)
+        job.result = { ...job.result, ...UNTRIED, findings: job.result.findings }
+      return race && { ...race, key }
+    }
     job.entries = verdict.kind === 'unknown' ? rest : []
-    if (verdict.kind === 'searched') return this.#keep(host, job, verdict, { entry, scenario })
     // The first reason says more than the failure of a fallback entry.
     if (verdict.kind === 'apart' || (isOwn && job.result === UNTRIED))
-      job.result = { kind: verdict.kind, reason: withoutSecrets(verdict.reason, host.secrets), findings: [] }
+      job.result = {
+        kind: verdict.kind,
+        reason: withoutSecrets(verdict.reason, host.secrets),
+        findings: job.result.findings,
+      }
     return undefined
   }
 
@@ -248,7 +295,7 @@ export class Confirmation {
     job: Job,
     verdict: Searched,
     { entry, scenario }: { readonly entry: StopCondition; readonly scenario: HuntScenario },
-  ): Promise<Found | undefined> {
+  ): Promise<Omit<Found, 'key'> | undefined> {
     const { out, accepted, progress } = this.#options
     const { report, isComplete } = verdict
     const { secrets } = host
@@ -275,7 +322,7 @@ export class Confirmation {
     const progressed = isRace || isComplete ? progressOf(report, isRace) : UNTRIED
     job.result = {
       ...progressed,
-      findings,
+      findings: [...job.result.findings, ...findings],
       remarks: [...report.notes.map((note) => note.replace(/^[AB] /, 'a request ')), ...verdict.ignored],
     }
     if (open?.harm === 'rows') this.#skipSamePaths(job)
@@ -285,7 +332,7 @@ export class Confirmation {
     const file = writeRaceFile(this.#project, { out, id: race.id, secrets }, { pairId, entry, ...needed })
     update(job, race.id, { file })
     progress(`confirmed a race of ${job.pair.names.join(' and ')}`)
-    return { job, key: this.#jobs.indexOf(job), schedule: open.schedule, id: race.id }
+    return { job, schedule: open.schedule, id: race.id }
   }
 
   /** A fault that needs no concurrency shows in every pair of its route. One report per route is enough. */
@@ -306,6 +353,7 @@ export class Confirmation {
       if (other.pair !== job.pair || other.result.kind === 'clean') continue
       if (!other.variant.every((call) => raced.has(pathOf(call)))) continue
       other.entries = []
+      this.#unseen.delete(other)
       other.result = { kind: 'clean', runs: 0, findings: other.result.findings }
     }
   }
@@ -330,7 +378,7 @@ export class Confirmation {
     this.#reportedMs = performance.now()
     const done = this.#jobs.filter(({ entries }) => entries.length === 0).length
     this.#options.progress(
-      `${done} of ${this.#jobs.length} searches done, at most ${Math.ceil(this.#secondsLeft())} s left`,
+      `${done} of ${this.#jobs.length} searches done, ${this.#unseen.size > 0 ? `${plural(this.#unseen.size, 'pair')} not begun, ` : ''}at most ${Math.ceil(this.#secondsLeft())} s left`,
     )
   }
 
@@ -342,6 +390,15 @@ export class Confirmation {
 
 export function acceptedIdsOf(pair: Pair, accepted: Accepted): string[] {
   return [...accepted.keys()].filter((id) => id.startsWith(idPrefixOf(pair.id)))
+}
+
+/** True if a full search would add nothing to this brief one. */
+function settles({ finding, coverage }: RaceReport, pair: Pair, accepted: Accepted): boolean {
+  if (coverage.upToEquivalence || finding === undefined) return coverage.upToEquivalence
+  return (
+    finding.difference === undefined ||
+    (finding.harm === 'rows' && !accepted.has(findingId(pair.id, finding)))
+  )
 }
 
 function update(job: Job, id: string, fields: Partial<HuntFinding>): void {

@@ -74,6 +74,26 @@ export function findingsIn({ finding, others }: RaceReport): RaceFinding[] {
   return finding === undefined ? [] : [finding, ...others]
 }
 
+/** The SQL cannot tell these from the use of a one-time code, which must succeed only once. */
+const REMOVAL = /^DELETE |(\b|_)(delete|destroy|remove|(log|sign)[-_]?(out|off))(\b|_)/i
+
+/** Makes it a note if the rows are right, and two deletes or sign-outs both report success. */
+export function withHarmlessRemovals(report: RaceReport, { actions }: HuntScenario): RaceReport {
+  if (!actions.every(({ name }) => REMOVAL.test(name.replace(/([a-z])([A-Z])/g, '$1 $2')))) return report
+  const isHarmless = ({ harm, difference, deadlock }: RaceFinding) =>
+    harm === 'status' &&
+    deadlock === undefined &&
+    difference?.changes.every(
+      (change) =>
+        change.kind === 'result' &&
+        !change.fields.some(({ path, is }) => path === 'status' && Number(is) >= 400),
+    )
+  const [finding, ...others] = findingsIn(report)
+    .map((one): RaceFinding => (isHarmless(one) ? { ...one, harm: 'body' } : one))
+    .sort((a, b) => byHarm(a.harm, b.harm))
+  return { ...report, finding, others }
+}
+
 export function huntFindingOf(
   finding: RaceFinding,
   {
@@ -99,7 +119,8 @@ export function huntFindingOf(
 }
 
 function sendersOf({ actions: [a, b] }: HuntScenario): HuntFinding['senders'] {
-  if (digest([a.request, a.operation]) === digest([b.request, b.operation])) return 'one request'
+  if (digest([a.request, a.operation, a.image]) === digest([b.request, b.operation, b.image]))
+    return 'one request'
   const [one, other] = [userOf(a.request), userOf(b.request)]
   if (one === '' || other === '') return 'unknown'
   return one === other ? 'same user' : 'different users'

@@ -1,7 +1,7 @@
-/** Runs a command of the user behind a PostgreSQL proxy, with an adapter in each Node and Python process. */
+/** Runs a command of the user behind a PostgreSQL proxy, with an adapter in each Node, Python and Ruby process. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { copyFileSync, existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { cpSync, existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { connect, createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { delimiter, join } from 'node:path'
@@ -60,7 +60,14 @@ export async function launch(project: Project, options: LaunchOptions): Promise<
   const [program = '', ...args] = role === 'server' || role === 'copy' ? ['sh', '-c', serve] : project.command
   // Secrets pass through the socket, so it is in a folder that only this user can access.
   const folder = mkdtempSync(join(tmpdir(), 'holdfast-hunt-'))
-  const settings: AdapterSettings = { socket: join(folder, 'socket'), root, allow, role, ...options.settings }
+  const settings: AdapterSettings = {
+    socket: join(folder, 'socket'),
+    root,
+    allow,
+    role,
+    isServed: serve !== '',
+    ...options.settings,
+  }
   const proxy = new PgProxy(options.handler, options.clones, project.progress)
   const channels = new Set<AdapterChannel>()
   const pids = new Set<number>()
@@ -78,6 +85,7 @@ export async function launch(project: Project, options: LaunchOptions): Promise<
         !proxy.hasPort(Number(target.replace(/.*:/, ''))) && handlers.outside?.(target as never),
     })
     channels.add(channel)
+    if (role === 'forked') socket.on('close', () => channels.delete(channel))
   })
   await once(server.listen(settings.socket), 'listening')
   const child = spawn(program, args, {
@@ -87,6 +95,7 @@ export async function launch(project: Project, options: LaunchOptions): Promise<
       ...project.env,
       ...(await proxiedEnvironment(project.env, proxy)),
       ...adapterEnvironment(project.env, folder),
+      ...(serve === '' && railsEnvironment(project.env, folder)),
       ...options.env,
       [SETTINGS_VARIABLE]: JSON.stringify(settings),
     },
@@ -117,10 +126,10 @@ export async function launch(project: Project, options: LaunchOptions): Promise<
     output: () => output.trim(),
     async stop(graceMs = 0) {
       if (graceMs > 0) {
-        send('SIGINT', group)
+        signalAll('SIGINT', group)
         await orUndefinedAfter(graceMs, gone())
       }
-      send('SIGKILL', [...group, ...pids])
+      signalAll('SIGKILL', [...group, ...pids])
       await orUndefinedAfter(KILL_MS, gone())
       if (watchdog) watchdog.kill('SIGKILL')
       server.close()
@@ -165,14 +174,21 @@ function adapterEnvironment(
   const quoted = (text: string): string => `'${text.replaceAll("'", `'\\''`)}'`
   const script = `#!/bin/sh\nNODE_OPTIONS=${quoted(option)}" $NODE_OPTIONS" exec ${quoted(node ?? process.execPath)} "$@"\n`
   writeFileSync(join(folder, 'node'), script, { mode: 0o700 })
-  copyFileSync(
-    new URL('./adapters/python/sitecustomize.py', import.meta.url),
-    join(folder, 'sitecustomize.py'),
-  )
+  for (const language of ['python', 'ruby'])
+    cpSync(new URL(`./adapters/${language}`, import.meta.url), folder, { recursive: true })
   return {
     PATH: `${folder}${delimiter}${PATH}`,
     PYTHONPATH: PYTHONPATH ? `${folder}${delimiter}${PYTHONPATH}` : folder,
     NODE_OPTIONS: `${option} ${NODE_OPTIONS}`,
+  }
+}
+
+/** Spring would run the tests in a process without the adapter. Calls are recorded one at a time anyway. */
+function railsEnvironment({ RUBYOPT = '' }: Environment, folder: string): Environment {
+  return {
+    RUBYOPT: `-r${join(folder, 'holdfast_hunt.rb')} ${RUBYOPT}`,
+    DISABLE_SPRING: '1',
+    PARALLEL_WORKERS: '1',
   }
 }
 
@@ -200,7 +216,7 @@ export async function untilListening(port: number, { ended }: Launched): Promise
   }
 }
 
-function send(signal: NodeJS.Signals, pids: readonly number[]): void {
+export function signalAll(signal: NodeJS.Signals, pids: readonly number[]): void {
   for (const pid of pids) {
     try {
       process.kill(pid, signal)

@@ -35,6 +35,7 @@ export async function minimize<S extends Scenario>(
   used: ReadonlySet<string>,
   observe: Observe<S>,
 ): Promise<S> {
+  if (scenario.actions[0].image !== undefined) return withoutTestData(scenario)
   const [first, second] = [await observe(scenario), await observe(scenario)]
   const behavesAsBefore = (now: readonly string[] | undefined): boolean =>
     now !== undefined &&
@@ -62,6 +63,17 @@ export async function minimize<S extends Scenario>(
   await remove(likely)
   await remove(all.filter(({ isLikely }) => !isLikely))
   return without(scenario, removed, 'omit')
+}
+
+/** A forked test brings its own rows and credentials. */
+function withoutTestData<S extends Scenario>(scenario: S): S {
+  const state = { tables: {}, sequences: {} }
+  const after = 'after' in scenario && scenario.after !== undefined && { after: state }
+  return without(
+    { ...scenario, ...after, state },
+    headerRemovalsOf(scenario).filter(({ isLikely }) => !isLikely),
+    'omit',
+  )
 }
 
 function rowRemovalsOf({ actions, state }: Scenario, used: ReadonlySet<string>): Removal[] {

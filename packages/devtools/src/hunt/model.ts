@@ -21,8 +21,10 @@ export interface AdapterSettings {
   readonly root: string
   /** Outside servers that requests may use, as `host:port` or `any`. */
   readonly allow: readonly string[]
-  /** `tests` and `server` are recorded. A search uses two of `copy`, which is the server, or two of `paused`. */
-  readonly role: 'tests' | 'server' | 'copy' | 'paused'
+  /** `tests` and `server` are recorded. A search uses two of `copy`, which is the server, two of `paused`, or one `forked`. */
+  readonly role: 'tests' | 'server' | 'copy' | 'paused' | 'forked'
+  /** True with --serve. */
+  readonly isServed: boolean
   readonly entry?: StopCondition
   /** The ports that a copy uses in place of fixed ports. */
   readonly ports?: Readonly<Record<string, number>>
@@ -67,6 +69,8 @@ export interface Action {
   readonly request?: HttpRequest | undefined
   /** The name of the operation and the number of the call: `settle#2`. */
   readonly operation?: string | undefined
+  /** For a call that is repeated by a fork, its test and its number in that test: `test_pay#2`. */
+  readonly image?: string | undefined
   /** The recorded HTTP status. For an operation, this is 200 if it returned and 500 if it threw. */
   readonly status: number
   /** The tables that the recorded run wrote. */
@@ -84,8 +88,12 @@ interface Login {
 /** Possible credentials in a response, keyed by the cookie, JSON field or header that contains them. */
 export type IssuedCredentials = Readonly<Record<string, string>>
 
-export interface CallStart {
-  /** The test file or main script, relative to the project. */
+export interface CallStart extends Pick<Action, 'image'> {
+  /** The size of the process that would be forked. */
+  readonly memoryBytes?: number | null
+  /** True if a fork leaves the transaction of its test, and opens new connections. */
+  readonly reconnects?: boolean
+  /** The test file or main script, relative to the project. With `image`, the test. */
   readonly script: string
   readonly isTest: boolean
   readonly operation?: string | undefined
@@ -117,7 +125,10 @@ export interface RecordedCall extends CallStart, CallEnd {
  */
 export interface StopCondition {
   readonly script: string
-  /** The operations that must have been called. */
+  readonly isForked?: boolean
+  /** The only tests that a forked command runs. */
+  readonly tests?: readonly string[] | undefined
+  /** The operations that must have been called, or the images that must exist. */
   readonly operations: readonly string[]
   /** The method and path of a request that must arrive, in the format of `requestShape`. */
   readonly request?: string | undefined
@@ -150,6 +161,8 @@ export interface Search {
   readonly options: RaceOptions
   /** If true, the search stops as soon as a race changes the stored rows. */
   readonly stopsEarly?: boolean
+  /** If true, only the most likely schedules run. */
+  readonly isBrief?: boolean
   /** The first action must send these statements. This shows that the process runs the recorded code. */
   readonly expected?: readonly string[] | undefined
 }

@@ -37,31 +37,84 @@ export interface Pair {
   readonly variants: readonly Variant[]
 }
 
-/** The maximum number of calls per route that are compared. */
+/** The maximum number of calls per kind that are compared. */
 const CALLS_MAX = 12
-/** The maximum number of call combinations that are searched per pair of routes. */
+/** The maximum number of call combinations that are searched per pair of kinds. */
 const COMBINATIONS_MAX = 3
-/** If a route has several paths through its code, this many of them are each searched against themselves. */
-const PATHS_MAX = 8
+/** Different code can send the same SQL. This many labels of a kind are each searched against themselves. */
+const LABELS_MAX = 8
+/** Ranks a pair with a refusal above all other pairs. */
+const REFUSAL_SCORE = 500
 
-/** Returns the suspected pairs of routes, the most likely first. */
+/** Returns the suspected pairs of kinds of call, the most likely first. */
 export function predict(calls: readonly RecordedCall[]): Pair[] {
   const usable = calls.filter(({ statements }) => statements.length > 0)
-  const routes = [...grouped(usable, routeOf)].sort(([a], [b]) => (a < b ? -1 : 1))
-  const profiles = routes.map(([route, all]) => ({
-    route,
-    all: varied(all, pathOf, CALLS_MAX)
+  const kinds = kindsOf(usable)
+  const profiles = kinds.map(([label, all]) => ({
+    label,
+    all: comparedCalls(all)
       .map((call) => ({ call, path: pathOf(call), uses: usesOf(call) }))
       // A call with a 4xx status matters only if it writes, for example to count failed logins.
       .filter(({ call, uses }) => call.status < 400 || (call.status < 500 && uses.some((use) => use.writes))),
   }))
   const pairs = profiles.flatMap((one, at) =>
-    profiles.slice(at).flatMap((other) => pairOf(`${one.route} × ${other.route}`, one.all, other.all, calls)),
+    profiles.slice(at).flatMap((other) => pairOf(`${one.label} × ${other.label}`, one.all, other.all, calls)),
   )
   // If many pairs use the same table, lower their scores so that other tables are searched too.
-  return [...grouped(pairs.sort(byScore), ({ table }) => table).values()]
-    .flatMap((all) => all.map((pair, at) => ({ ...pair, score: pair.score / (1 + at / 20) })))
-    .sort(byScore)
+  const ranked = [...grouped(pairs.sort(byScore), ({ table }) => table).values()].flatMap((all) =>
+    all.map((pair, at) => ({ ...pair, score: pair.score / (1 + at / 20) })),
+  )
+  return withRefusals(
+    ranked,
+    usable,
+    new Map(kinds.flatMap(([label, all]) => all.map((call) => [call, label] as const))),
+  ).sort(byScore)
+}
+
+export function comparedCalls(ofOneKind: readonly RecordedCall[]): RecordedCall[] {
+  return varied(ofOneKind, ({ status, name }) => `${status} ${name}`, CALLS_MAX)
+}
+
+/**
+ * A test of a limit sends a call that passes, and then one that is refused. Sent at once, both may pass. So each
+ * refusal is paired with the last call that wrote what it has read.
+ */
+function withRefusals(
+  pairs: readonly Pair[],
+  calls: readonly RecordedCall[],
+  labels: ReadonlyMap<RecordedCall, string>,
+): Pair[] {
+  const uses = new Map(calls.map((call) => [call, usesOf(call)]))
+  const clues = calls
+    .filter(({ status }) => status >= 400 && status < 500)
+    .flatMap((refused) => {
+      const isRead = (write: Use) => write.writes && uses.get(refused)?.some((read) => conflicts(write, read))
+      const earlier = calls.filter(({ id, script }) => id < refused.id && script === refused.script)
+      // Every call may touch a session, so the last read of a refusal says most about its cause.
+      const last = uses.get(refused)?.findLast(({ writes }) => !writes)
+      const cause =
+        earlier.findLast((one) => uses.get(one)?.some((use) => use.table === last?.table && isRead(use))) ??
+        earlier.findLast((one) => uses.get(one)?.some(isRead))
+      if (cause === undefined) return []
+      const isSameKind = shapesOf(refused).every((shape) => shapesOf(cause).includes(shape))
+      const id = [labels.get(cause), labels.get(isSameKind ? cause : refused)].sort().join(' × ')
+      return { id, variant: [cause, refused] as Variant }
+    })
+  const all = new Map(pairs.map((pair) => [pair.id, pair]))
+  for (const [id, some] of grouped(clues, (clue) => clue.id)) {
+    const first = varied(
+      some.map(({ variant }) => variant),
+      ([, one]) => pathOf(one) + one.name,
+      LABELS_MAX,
+    )
+    const {
+      names = first[0]?.map(({ name }) => name) as [string, string],
+      score = 0,
+      variants = [],
+    } = all.get(id) ?? {}
+    all.set(id, { id, names, score: REFUSAL_SCORE + score, variants: [...first, ...variants] })
+  }
+  return [...all.values()]
 }
 
 export function writtenTables(statements: readonly StepStatement[], catalog: SqlCatalog): string[] {
@@ -102,17 +155,17 @@ function pairOf(
     .filter(({ score }) => score > 0)
     .sort((x, y) => byScore(x, y) || distance(x.a.call, x.b.call) - distance(y.a.call, y.b.call))
   const kinds = grouped(suspects, ({ a, b }) =>
-    digest([a.path, b.path, a === b, userOf(a.call) === userOf(b.call)]),
+    digest([a.path, b.path, a === b && a.call.name, userOf(a.call) === userOf(b.call)]),
   )
   const examples = [...kinds.values()].flatMap((all) => all.slice(0, 1))
   const chosen = [
     ...new Set([
       ...varied(examples, ({ a, b }) => String(a === b), COMBINATIONS_MAX),
-      ...examples.filter(({ a, b }) => a === b).slice(0, PATHS_MAX),
+      ...examples.filter(({ a, b }) => a === b).slice(0, LABELS_MAX),
       // The last call of a series is the closest to a limit, such as the number of failed logins.
       ...[...kinds.values()]
         .flatMap((all) => all.slice(-1).filter(({ a, b }) => a === b))
-        .slice(0, PATHS_MAX),
+        .slice(0, LABELS_MAX),
     ]),
   ]
   const [best] = chosen
@@ -126,7 +179,8 @@ function pairOf(
           [late, early],
         ]
   })
-  if (ones === others) variants.push(...withOtherUser(best.a.call, calls))
+  // A fork cannot borrow the session of another user.
+  if (ones === others && best.a.call.image === undefined) variants.push(...withOtherUser(best.a.call, calls))
   return [{ id, names: [best.a.call.name, best.b.call.name], score: best.score, table: best.table, variants }]
 }
 
@@ -149,11 +203,11 @@ function suspicion(a: Profile, b: Profile): Suspicion {
   const hasOperation = a.call.operation !== undefined || b.call.operation !== undefined
   if ((hasOperation && !isNear) || (isSerializable(a) && isSerializable(b))) return { score: 0, table: '' }
   const [high, low] = [exposure(a, b), exposure(b, a)].sort(byScore) as [Suspicion, Suspicion]
-  const isSameRoute = a.call.name === b.call.name
+  const isSameKind = a.path === b.path
   const isDoubtful = [a, b].some(({ call }) => call.obstacles.size > 0 || call.status >= 400)
   // Deleting a thing twice usually ends with the right rows, so other pairs come first.
-  const sameRouteFactor = a.call.request?.method === 'DELETE' ? 0.5 : 2
-  const factor = (isSameRoute ? sameRouteFactor : 1) * (isNear ? 1 : 0.5) * (isDoubtful ? 0.2 : 1)
+  const sameKindFactor = a.call.request?.method === 'DELETE' ? 0.5 : 2
+  const factor = (isSameKind ? sameKindFactor : 1) * (isNear ? 1 : 0.5) * (isDoubtful ? 0.2 : 1)
   return { score: (high.score + low.score / 2) * factor, table: high.table }
 }
 
@@ -221,15 +275,40 @@ function hasLevel({ call }: Profile, level: string): boolean {
   return call.statements.flatMap(statementsOf).some(({ isolation }) => isolation === level)
 }
 
-export function routeOf({ name, request }: RecordedCall): string {
-  return request === undefined
-    ? name
-    : requestShape({ method: request.method, url: name.replace(/^\S+ /, '') })
+/** Omits the control of transactions, because the names of savepoints vary. */
+function shapesOf({ statements }: RecordedCall): string[] {
+  const isControl = (one: StepStatement) =>
+    statementsOf(one).every(
+      ({ kind, savepoint, isolation }) =>
+        savepoint !== undefined || (!isolation && ['begin', 'commit', 'rollback'].includes(kind)),
+    )
+  return [...new Set(statements.flatMap((one) => (isControl(one) ? [] : shapeOf(one.text))))]
+}
+
+/** Calls are of one kind if they send the same SQL, whatever their URLs. */
+export function kindOf(call: RecordedCall): string {
+  return digest(shapesOf(call))
+}
+
+/** Groups calls by kind, under unique labels. A label names race files, so it omits what varies between runs. */
+export function kindsOf(calls: readonly RecordedCall[]): [label: string, calls: RecordedCall[]][] {
+  const labelOf = ({ name, request }: RecordedCall): string =>
+    request === undefined ? name : requestShape({ method: request.method, url: name.replace(/^\S+ /, '') })
+  const succeeds = (all: readonly RecordedCall[]) => all.some(({ status }) => status < 400)
+  return [...grouped([...grouped(calls, kindOf)], ([, all]) => all.map(labelOf).sort()[0] ?? '')]
+    .flatMap(([label, kinds]) => {
+      const main = kinds.length === 1 ? kinds : kinds.filter(([, all]) => succeeds(all))
+      return kinds.map(([kind, all]): [string, RecordedCall[]] => [
+        main.length === 1 && main[0]?.[0] === kind ? label : `${label} ${kind.slice(0, 6)}`,
+        all,
+      ])
+    })
+    .sort(([a], [b]) => (a < b ? -1 : 1))
 }
 
 /** Returns a digest that is equal for calls that took the same path through the code. */
-export function pathOf({ status, statements }: RecordedCall): string {
-  return digest([status, [...new Set(statements.map(({ text }) => shapeOf(text)))]])
+export function pathOf(call: RecordedCall): string {
+  return digest([call.status, kindOf(call)])
 }
 
 function userOf({ request }: RecordedCall): string {

@@ -1,6 +1,8 @@
 /** Writes the file with which `holdfast race` reproduces a confirmed race. */
+
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, relative, resolve } from 'node:path'
+import { forkEntries, imagesOf } from './images.ts'
 import type { Project } from './launch.ts'
 import type { CrashScenario, HuntScenario, StopCondition } from './model.ts'
 import { type Secrets, withoutSecrets } from './secrets.ts'
@@ -39,12 +41,16 @@ export function writeRaceFile(
     root: relative(folder, root),
     allow,
     ...race,
+    ...(race.entry.isForked && { entry: forkEntries(imagesOf(race))[race.entry.tests ? 0 : 1] }),
   }
+  const start = race.entry.isForked
+    ? 'runs the tests of "entry", forks them at its calls'
+    : `starts two copies of ${serve === undefined ? '"command", pauses them at "entry"' : '"serve"'}, loads the rows in "state"`
   mkdirSync(folder, { recursive: true })
   writeFileSync(
     file,
     `// Written by "holdfast hunt". Run this file with "npx holdfast race FILE", which fails until the code is fixed.
-// The search starts two copies of ${serve === undefined ? '"command", pauses them at "entry"' : '"serve"'}, loads the rows in "state", and ${'sessions' in race ? 'retries the first of the "actions" after each commit' : 'interleaves the "actions"'}.
+// The search ${start}, and ${'sessions' in race ? 'retries the first of the "actions" after each commit' : 'interleaves the "actions"'}.
 // The file holds only the tables and headers that this needs. {{env.NAME}} stands for a secret of the application.
 export const recordedByHunt = ${printed(withoutSecrets(recorded, secrets), '')}\n`,
   )

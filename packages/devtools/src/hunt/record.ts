@@ -33,6 +33,7 @@ import {
   type RecordedCall,
   TRAIL_MS,
 } from './model.ts'
+import { writtenTables } from './predict.ts'
 import { openFront } from './protocols/front.ts'
 import { requestNameOf } from './protocols/requests.ts'
 import { type Response, send } from './protocols/send.ts'
@@ -50,6 +51,8 @@ export interface HuntRecording {
   /** The fixed ports on which Node processes have listened. */
   readonly ports: readonly number[]
   readonly hasConnected: boolean
+  /** The tables that were written outside any known call. */
+  readonly outsideWrites: readonly string[]
 }
 
 /** The first statement of a transaction tells a poller from a request. */
@@ -115,6 +118,7 @@ class Recorder {
   readonly #transactions = new WeakMap<Session, Transaction>()
   readonly #background = new Set<Transaction>()
   readonly #otherDrivers = new Set<string>()
+  readonly #outsideWrites = new Set<string>()
   readonly #ports = new Set<number>()
   #turn: Promise<unknown> = Promise.resolve()
   #closeFront = (): void => {}
@@ -150,18 +154,19 @@ class Recorder {
 
   result(): Omit<HuntRecording, 'exitCode' | 'durationMs'> {
     const background = new Set([...this.#background].flatMap(({ shape }) => shape ?? []))
-    const { allow, serve } = this.#project
+    const { allow } = this.#project
     const calls = this.#all.flatMap((call, id) => callOf(call, id, background))
-    const sources = this.#all.flatMap(({ source, sent }) => (sent.length > 0 ? source : []))
-    if (serve === undefined && sources.some((source) => source !== 'server' && !source.isNode))
-      throw failure(
-        "Python tests need the command of the server: add --serve 'COMMAND that listens on $PORT'",
-      )
     const isUnguarded = ({ source, sent }: Open): boolean =>
       source === 'server' && sent.some(({ session }) => session.login.owner === undefined)
     if (!allow.includes('any') && this.#all.some(isUnguarded)) throw consentError()
     const hasConnected = Object.values(this.#launched).some(({ proxy }) => proxy.logins.size > 0)
-    return { calls, otherDrivers: [...this.#otherDrivers], ports: [...this.#ports], hasConnected }
+    return {
+      calls,
+      otherDrivers: [...this.#otherDrivers],
+      ports: [...this.#ports],
+      hasConnected,
+      outsideWrites: [...this.#outsideWrites].sort(),
+    }
   }
 
   async #startServer(signal: AbortSignal): Promise<number> {
@@ -289,17 +294,23 @@ class Recorder {
 
   #note(active: Open | undefined, session: Session, group: Group): void {
     if (group.sql === undefined) return
-    const { text, values } = statementOf(group)
-    const call = active ?? this.#all[group.note.call ?? -1]
+    const { text, values, frames } = statementOf(group)
+    // The Python adapter marks background work with its call stack.
+    const isMarked = frames !== undefined && group.note.frames === undefined
+    const call = isMarked ? undefined : (active ?? this.#all[group.note.call ?? -1])
     const transaction = this.#transactions.get(session) ?? { call }
     this.#transactions.set(session, transaction)
     if (this.#all.length > 0 && analyze(text)[0]?.kind === 'query' && !isChatter(text, EMPTY_CATALOG))
       transaction.shape ??= shapeOf(text)
+    if (call === undefined)
+      for (const table of writtenTables([{ task: '', text, values: [] }], EMPTY_CATALOG))
+        this.#outsideWrites.add(table)
     if (call === undefined) return void (this.#all.length > 0 && this.#background.add(transaction))
     // The code of a Python test waits for its request, and often starts transactions like those of requests.
     const isCertain = group.note.call !== undefined || (call.source !== 'server' && !call.source.isNode)
     const statement = { task: '', text, values: values.map(keyValue) }
     if (call.sent.length < MAX_STATEMENTS) call.sent.push({ statement, session, transaction, isCertain })
+    else if (active !== undefined) call.obstacles.add(`sends more than ${MAX_STATEMENTS} statements`)
   }
 }
 
@@ -331,6 +342,14 @@ function callOf(call: Open, id: number, background: ReadonlySet<string>): Record
       mayWrite(one.statement.text, catalog) ? (one.transaction.call === call ? one.transaction : one) : [],
     ),
   ).size
+  const isHeld = sent.some(
+    ({ transaction, statement }) => transaction.call !== call && mayWrite(statement.text, catalog),
+  )
+  const ends = sent.some(({ statement }) =>
+    analyze(statement.text).some(({ kind }) => /^(commit|release|rollback)/.test(kind)),
+  )
+  if (begun.reconnects === false && isHeld && !ends)
+    obstacles.add('never commits, because its test holds the transaction without a savepoint: use --serve')
   const session = sent[0]?.session
   const database = session && { address: session.login.address, target: session.target }
   return [

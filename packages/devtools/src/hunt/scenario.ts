@@ -13,7 +13,9 @@ import { type Variant, writtenTables } from './predict.ts'
 import type { HuntRecording } from './record.ts'
 
 /** The callback of `hunt.operation` exists only in the script that created it, so it cannot run elsewhere. */
-export function canRunAt(variant: Variant, { script }: StopCondition): boolean {
+export function canRunAt(variant: Variant, { script, isForked, operations }: StopCondition): boolean {
+  if (isForked || variant[0].image !== undefined)
+    return variant.every(({ image = '' }) => operations.includes(image))
   return variant.every((call) => call.operation === undefined || call.script === script)
 }
 
@@ -46,7 +48,7 @@ export function scenarioOf([first, second]: Variant, calls: readonly RecordedCal
 }
 
 export function actionOf(
-  { name, request, operation, status, statements, state }: RecordedCall,
+  { name, request, operation, image, status, statements, state }: RecordedCall,
   calls: readonly RecordedCall[],
 ): Action {
   const issuer = calls.find((call) => usesIssued(request, call.issued))
@@ -59,6 +61,7 @@ export function actionOf(
     name,
     request,
     operation,
+    image,
     status,
     writes: writtenTables(statements, state?.catalog ?? EMPTY_CATALOG),
     login,

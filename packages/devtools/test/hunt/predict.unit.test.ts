@@ -54,7 +54,7 @@ it('pairs a request with the same request of another user', () => {
 it('ranks a double DELETE below other races', () => {
   const post = call('/a', [READ, WRITE])
   const deletion = {
-    ...post,
+    ...call('/a', [READ, 'delete from t where id = $1']),
     name: 'DELETE /a',
     request: { ...post.request, method: 'DELETE' },
   } as RecordedCall

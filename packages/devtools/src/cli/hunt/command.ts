@@ -6,6 +6,7 @@ import { acceptedIdsOf, Confirmation, type ConfirmPairOptions } from '../../hunt
 import { crashSuspects } from '../../hunt/crash/suspects.ts'
 import { type Pair, predict } from '../../hunt/predict.ts'
 import { type HuntRecording, recordRun } from '../../hunt/record.ts'
+import { coverageOf } from '../../hunt/report/coverage.ts'
 import {
   failuresOf,
   findingsOf,
@@ -76,10 +77,7 @@ export const huntCommand: Command = {
   examples: [
     { line: 'holdfast hunt -- npm test', does: 'record the tests' },
     { line: 'holdfast hunt -- npm start', does: 'record until Ctrl-C' },
-    {
-      line: 'holdfast hunt --serve ./start.sh -- pytest',
-      does: 'record the tests of a server in Python',
-    },
+    { line: 'holdfast hunt -- pytest', does: 'record the tests of an application in Python' },
   ],
 
   async run(invocation) {
@@ -118,6 +116,8 @@ export const huntCommand: Command = {
       text: [...findingLines(report, width), ...summary],
       data: {
         requests: report.requests,
+        calls: report.calls,
+        outsideWrites: report.outsideWrites,
         pairs: pairsOf(report).length,
         races: findingsOf(report, 'race'),
         halfDone: findingsOf(report, 'half done').map((one) => ({ request: one.pair[0], ...one })),
@@ -135,7 +135,7 @@ export const huntCommand: Command = {
 async function runHunt(
   { project, cache, signal, untilCtrlC }: HuntSession,
   options: Omit<ConfirmPairOptions, 'signal' | 'known'> & { readonly fresh: boolean },
-): Promise<Pick<HuntReport, 'requests' | 'problems' | 'results'>> {
+): Promise<Omit<HuntReport, 'accepted' | 'acceptedFile'>> {
   const { progress, schedules, remedies, out, fresh, seconds, accepted } = options
   const recording = await untilCtrlC((stop) => recordRun(project, stop))
   signal.throwIfAborted()
@@ -155,11 +155,26 @@ async function runHunt(
   const confirmation = new Confirmation(project, recording, open, { ...options, signal, known })
   await confirmation.run()
   for (const pair of open) cache.remember(pair, settingsOf(pair), confirmation.resultOf(pair))
+  const { calls, outsideWrites } = recording
+  const results = new Map(
+    pairs.map((pair) => [
+      pair,
+      open.includes(pair) ? confirmation.resultOf(pair) : (known.get(pair) as CachedPairResult),
+    ]),
+  )
+  const problems = problemsOf(recording, project.serve !== undefined)
+  if (
+    pairs.length + problems.length === 0 &&
+    (outsideWrites.length > 0 || calls.some(({ commits }) => commits > 0))
+  )
+    problems.push('the tests wrote to the database, but there was nothing to search')
   return {
-    requests: recording.calls.length,
-    problems: problemsOf(recording, project.serve !== undefined),
-    results: pairs.map((pair) => ({
-      ...(open.includes(pair) ? confirmation.resultOf(pair) : (known.get(pair) as CachedPairResult)),
+    requests: calls.length,
+    calls: coverageOf(calls, results),
+    outsideWrites,
+    problems,
+    results: [...results].map(([pair, result]) => ({
+      ...result,
       pair: pair.names,
       isRemembered: !open.includes(pair),
     })),
@@ -185,7 +200,7 @@ function problemsOf(
     problems.push(
       hasServer
         ? 'no request was recorded: send requests to $APP_URL, or through the test client of Django, Flask or Starlette'
-        : 'no request was recorded: send requests to a Node server of the command, use --serve, or wrap calls in hunt.operation',
+        : 'no request was recorded: call a Node, Django, Flask, FastAPI or Rails application in the command, use --serve, or wrap calls in hunt.operation',
     )
   else if (!calls.some(({ statements, status }) => statements.length > 0 && status < 400))
     problems.push('no successful request sent a statement through the proxy')

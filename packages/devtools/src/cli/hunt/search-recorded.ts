@@ -92,7 +92,7 @@ function withRacesOnly(report: RaceReport, pairId: string, accepted: Accepted): 
     .filter((entry) => !races.includes(entry))
     .map(
       ({ one, id }) =>
-        `${headline(one, report.tasks)} (${accepted.has(id) ? `accepted: ${accepted.get(id)}` : 'only a body differs'})`,
+        `${headline(one, report.tasks)} (${accepted.has(id) ? `accepted: ${accepted.get(id)}` : 'only a response differs'})`,
     )
   const [finding, ...others] = races.map(({ one }) => one)
   const ok = finding === undefined && report.untested.length === 0

@@ -1,14 +1,14 @@
 /** Chooses the recorded requests to check for crashes, and what each check needs from the recording. Pure. */
 import type { DatabaseState } from '../database-state.ts'
 import type { CrashScenario, RecordedCall } from '../model.ts'
-import { grouped, type Pair, pathOf, routeOf, varied } from '../predict.ts'
+import { kindsOf, type Pair, pathOf, varied } from '../predict.ts'
 import { actionOf } from '../scenario.ts'
 import { changedTables, rowsOnlyIn } from '../search/crash-effects.ts'
 
 /** A request with several commits is searched like a pair, with this as its second name. */
 export const CRASH = 'a crash'
 
-/** How many requests of a route are checked. The first user of a test may never sign in. */
+/** How many requests of a kind are checked. The first user of a test may never sign in. */
 const CALLS_MAX = 6
 const LATER_MAX = 30
 const CREDENTIAL_HEADER = /cookie|authorization|token/
@@ -16,8 +16,8 @@ const MIN_TOKEN_LENGTH = 16
 
 export function crashSuspects(calls: readonly RecordedCall[]): Pair[] {
   const suspects = calls.filter(({ request, status, commits }) => request && status < 400 && commits > 1)
-  return [...grouped(suspects, routeOf)].map(([route, all]) => ({
-    id: `${route} × crash`,
+  return kindsOf(suspects).map(([label, all]) => ({
+    id: `${label} × crash`,
     names: [all[0]?.name ?? '', CRASH],
     // A check takes a few runs, and a search dozens, so it ranks above every pair.
     score: 1_000,

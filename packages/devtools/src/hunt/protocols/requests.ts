@@ -25,16 +25,7 @@ export function requestOf(
 }
 
 /** Names a request by the pattern of its route, or else by its path. */
-export function requestNameOf({ method, url, body }: HttpRequest, pattern: string | undefined): string {
+export function requestNameOf({ method, url }: HttpRequest, pattern: string | undefined): string {
   const path = !pattern || pattern.includes('*') ? url.replace(/\?.*/s, '') : pattern
-  return [method, path, graphqlField(body) ?? []].flat().join(' ')
-}
-
-/** All GraphQL requests share one route, so the first field of the query distinguishes them. */
-function graphqlField(body: string): string | undefined {
-  try {
-    return /(?:^\s*|\b(?:query|mutation)\b[^{]*)\{\s*(?:\w+\s*:\s*)?(\w+)/.exec(JSON.parse(body).query)?.[1]
-  } catch {
-    return undefined
-  }
+  return `${method} ${path}`
 }

@@ -5,7 +5,7 @@ import { type AddressInfo, connect, createServer, type Server, type Socket } fro
 import { messageOf } from 'holdfast/internal'
 import type { DatabaseAddress, ServerAddress, UsedDatabase } from '../model.ts'
 import { errorMessage, int32, malformed, message, Reader, Splitter, typeOf } from './messages.ts'
-import { type Group, type Login, Session } from './session.ts'
+import { type Group, type Login, type SavedSession, Session } from './session.ts'
 import { openUpstream } from './upstream.ts'
 
 export interface ProxyHandler {
@@ -23,6 +23,8 @@ interface Clones {
 }
 
 const [CANCEL, SSL, GSS] = [80_877_102, 80_877_103, 80_877_104]
+/** Our own start of a connection, with which a fork continues a saved session. */
+const RESUME = 80_877_200
 const CLEARTEXT_PASSWORD = 3
 
 export async function listenOnLoopback(server: Server): Promise<number> {
@@ -40,10 +42,17 @@ export class PgProxy {
   readonly #clones: Clones | undefined
   readonly #warn: (text: string) => void
   readonly #routes = new Map<number, { readonly listener: Server; readonly server: ServerAddress }>()
+  readonly #saved: readonly (SavedSession | undefined)[]
   readonly #clients = new Set<Socket>()
 
   /** Without `clones`, clients reach the databases that they name. */
-  constructor(handler: ProxyHandler, clones: Clones | undefined, warn: (text: string) => void) {
+  constructor(
+    handler: ProxyHandler,
+    clones: Clones | undefined,
+    warn: (text: string) => void,
+    saved: readonly (SavedSession | undefined)[] = [],
+  ) {
+    this.#saved = saved
     this.#handler = handler
     this.#clones = clones
     this.#warn = warn
@@ -81,7 +90,9 @@ export class PgProxy {
   async #accept(client: Socket, server: ServerAddress, owner: object | undefined): Promise<void> {
     const incoming = new Splitter()
     client.on('data', (chunk) => incoming.add(chunk))
-    const login = await readLogin(client, incoming, server, owner)
+    const given = await readLogin(client, incoming, server, owner)
+    const saved = typeof given === 'number' ? this.#saved[given] : undefined
+    const login = typeof given === 'number' ? saved?.login : given
     if (login === undefined) return
     const upstream = await this.#open(login).catch((error) => {
       this.failure = error
@@ -90,6 +101,8 @@ export class PgProxy {
     const session = new Session(client, upstream, login)
     this.sessions.add(session)
     try {
+      if (saved === undefined) client.write(upstream.greeting)
+      else await session.restore(saved)
       // The host may have replaced the clone during the login, before it could move this session.
       const target = (await this.#clones?.of(login.address)) ?? session.target
       if (target.database !== session.target.database) await session.moveTo(target)
@@ -129,13 +142,14 @@ function withDefaultHost(server: ServerAddress): ServerAddress {
 /**
  * Reads the startup message, and declines TLS. The password is asked for only if the server wants one. It is
  * asked for in clear text, because `hunt` needs its own connections to the same database.
+ * For a fork, returns the number of its saved session.
  */
 async function readLogin(
   client: Socket,
   incoming: Splitter,
   server: ServerAddress,
   owner: object | undefined,
-): Promise<Login | undefined> {
+): Promise<Login | number | undefined> {
   const next = async (hasType: boolean): Promise<Buffer> => {
     for (;;) {
       const bytes = incoming.next(hasType)
@@ -147,6 +161,12 @@ async function readLogin(
   }
   let hello = await next(false)
   for (; [SSL, GSS].includes(hello.readInt32BE(4)); hello = await next(false)) client.write('N')
+  if (hello.readInt32BE(4) === RESUME) {
+    // Most connections of a pool stay unused, and need no session.
+    if (client.bytesRead === hello.length)
+      await new Promise((resolve) => client.once('data', resolve).once('close', resolve))
+    return client.destroyed ? undefined : hello.readInt32BE(8)
+  }
   if (hello.readInt32BE(4) === CANCEL) {
     const { host, port } = server
     const socket = host.startsWith('/') ? connect(`${host}/.s.PGSQL.${port}`) : connect(port, host)

@@ -63,6 +63,16 @@ export interface Login {
   readonly owner: object | undefined
 }
 
+/** What a fork of the client expects of its connection. */
+export interface SavedSession {
+  readonly login: Login
+  readonly settings: readonly string[]
+  readonly prepared: ReadonlyMap<string, Prepared>
+  readonly isInTransaction: boolean
+}
+
+const SETTINGS = `select format('select set_config(%L, %L, false)', name, setting) as text
+  from pg_catalog.pg_settings where source = 'session' and name !~ '^transaction_'`
 const [SYNC, FLUSH] = [message('S'), message('H')]
 const CLIENT_TYPES = `BCDEFHPQSXcdf${NOTE_MESSAGE}`
 const FINAL_REPLIES = '123TnCIs'
@@ -77,6 +87,8 @@ export class Session implements DriverClient {
   /** True between an Execute outside a transaction and the Sync that commits it. */
   isImplicit = false
   _ended = false
+  /** Set while a fork believes that it is in a transaction of its test. Holds the savepoints that it has made since. */
+  ownSavepoints: Set<string> | undefined
   readonly #client: Socket
   #upstream: Upstream
   readonly #queue: Buffer[] = []
@@ -97,7 +109,10 @@ export class Session implements DriverClient {
     this.#client = client
     this.#upstream = upstream
     this.#listen(upstream)
-    client.write(upstream.greeting)
+  }
+
+  get clientPort(): number | undefined {
+    return this.#client.remotePort
   }
 
   get processID(): number {
@@ -146,7 +161,9 @@ export class Session implements DriverClient {
   }
 
   reply(result: WireResult, status?: string): void {
-    this.#client.write(encodeResult(result, status))
+    this.#client.write(
+      encodeResult(result, this.ownSavepoints && (status ?? this.status) === 'I' ? 'T' : status),
+    )
   }
 
   /** Runs a statement for the proxy. It is named, so that the client's unnamed statement stays intact. */
@@ -164,13 +181,31 @@ export class Session implements DriverClient {
     return this.#inTurn(() => use((text) => this.#own([message('Q', `${text}\0`)])))
   }
 
+  async save(): Promise<SavedSession> {
+    const { rows } = this.status === 'E' || this.isImplicit ? { rows: [] } : await this.query(SETTINGS)
+    return {
+      login: this.login,
+      settings: rows.map(({ text }) => String(text)),
+      prepared: new Map(this.#prepared),
+      isInTransaction: this.status !== 'I',
+    }
+  }
+
+  async restore({ settings, prepared, isInTransaction }: SavedSession): Promise<void> {
+    for (const text of settings) await this.query(text)
+    for (const [name, one] of prepared) {
+      this.#prepared.set(name, one)
+      if (one.parse) await this.#send([one.parse, SYNC])
+    }
+    if (!isInTransaction) return
+    this.ownSavepoints = new Set()
+    await this.query('begin')
+  }
+
   /** Continues on another database, with the same settings and prepared statements. */
   moveTo(target: DatabaseAddress): Promise<void> {
     return this.borrow(async (query) => {
-      const { rows } = await query(
-        `rollback; select format('select set_config(%L, %L, false)', name, setting) as text
-         from pg_catalog.pg_settings where source = 'session' and name !~ '^transaction_'`,
-      )
+      const { rows } = await query(`rollback; ${SETTINGS}`)
       const [old, next] = [this.#upstream, await openUpstream(target, this.login.parameters)]
       this.#upstream = next
       this.#listen(next)

@@ -4,6 +4,7 @@ import { cut, escapeText as escaped } from '../../html/svg-text.ts'
 import type { HuntFinding } from '../finding.ts'
 import {
   countTexts,
+  coverageTexts,
   explanationOf,
   fails,
   findingsOf,
@@ -41,6 +42,7 @@ export function huntHtml(report: HuntReport): string {
 ${all.length < 2 ? '' : `<nav class="panel">${all.map(({ finding, standing }) => link(finding, standing)).join('\n')}</nav>`}
 ${all.map(({ finding, standing }) => card(finding, standing, report)).join('\n')}
 ${groups('No verdict', [...problems, ...reasonsOf(report)])}${groups('Other notes', remarksOf(report))}
+${groups('Calls', [{ text: `${report.requests} recorded`, pairs: coverageTexts(report) }])}
 </html>
 `
 }

@@ -1,10 +1,19 @@
 import { oneLine } from 'holdfast/internal'
 import { escapeText } from '../../html/svg-text.ts'
-import { fails, type HuntReport, isAllApart, type PairResult, pairText, standingOf } from './report.ts'
+import {
+  coverageTexts,
+  fails,
+  type HuntReport,
+  isAllApart,
+  type PairResult,
+  pairText,
+  standingOf,
+} from './report.ts'
 import { raceLines } from './terminal.ts'
 
 /** Returns JUnit XML with one test case for the recording and one per pair. */
-export function junitOf({ results, problems, accepted }: HuntReport): string {
+export function junitOf(report: HuntReport): string {
+  const { results, problems, accepted } = report
   const element = (tag: string, message: string, lines: readonly string[] = []): string =>
     `<${tag} message="${escapeText(oneLine(message))}">${lines.map(escapeText).join('\n')}</${tag}>`
   const apart = isAllApart({ results }) ? 'error' : 'skipped'
@@ -27,6 +36,7 @@ export function junitOf({ results, problems, accepted }: HuntReport): string {
 <testsuites name="holdfast hunt">
   <testsuite name="holdfast hunt" tests="${cases.length}" failures="${count('failure')}" errors="${count('error')}" skipped="${count('skipped')}">
 ${cases.map(({ name, body }) => `    <testcase classname="hunt" name="${escapeText(name)}">${body}</testcase>`).join('\n')}
+    <system-out>${coverageTexts(report).map(escapeText).join('\n')}</system-out>
   </testsuite>
 </testsuites>
 `

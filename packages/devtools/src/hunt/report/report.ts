@@ -1,10 +1,12 @@
 /** Sorts the results of a hunt, and decides its verdict. All formats of the report use this. Pure. */
+
 import { oneLine, plural } from 'holdfast/internal'
 import { byHarm, type Harm } from '../../race/oracle/harm.ts'
 import type { Accepted } from '../accepted.ts'
 import type { CachedPairResult } from '../cache.ts'
 import { CRASH } from '../crash/suspects.ts'
 import type { HuntFinding } from '../finding.ts'
+import type { CallCoverage } from './coverage.ts'
 
 export type PairResult = CachedPairResult & {
   readonly pair: readonly [string, string]
@@ -13,6 +15,9 @@ export type PairResult = CachedPairResult & {
 
 export interface HuntReport {
   readonly requests: number
+  readonly calls?: readonly CallCoverage[]
+  /** The tables that were written outside any known call. */
+  readonly outsideWrites?: readonly string[]
   readonly results: readonly PairResult[]
   /** Reasons why the recording is not complete. */
   readonly problems: readonly string[]
@@ -109,6 +114,19 @@ export function countTexts({ requests, results, accepted }: HuntReport): string[
   ]
 }
 
+/** Returns a line for each label of a call, and one for the writes outside calls. */
+export function coverageTexts({ calls = [], outsideWrites = [] }: HuntReport): string[] {
+  const lines = calls.map(({ name, recorded, searched, leftOut }) =>
+    [
+      `${oneLine(name)}: ${recorded} recorded, ${searched} searched`,
+      ...Object.entries(leftOut).map(([reason, count]) => `${count} left out (${reason})`),
+    ].join(', '),
+  )
+  return outsideWrites.length === 0
+    ? lines
+    : [...lines, `not searched: writes outside any known call, to ${outsideWrites.join(', ')}`]
+}
+
 export interface PairGroup {
   readonly text: string
   readonly pairs: readonly string[]
@@ -144,7 +162,7 @@ export function pairText({ pair }: { readonly pair: readonly string[] }): string
 const HARM_TEXTS: Readonly<Record<Harm, string>> = {
   rows: 'the rows differ from every serial order',
   status: 'the rows are right, but a status differs from every serial order',
-  body: 'only the body of a response differs',
+  body: 'the rows are right, and only a response differs',
 }
 
 /** Names the anomaly and its harm. */

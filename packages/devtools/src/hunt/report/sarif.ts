@@ -5,6 +5,7 @@
 import { join } from 'node:path'
 import { type HuntFinding, type ShownStep, shownSteps } from '../finding.ts'
 import {
+  coverageTexts,
   explanationOf,
   failuresOf,
   findingsOf,
@@ -29,7 +30,10 @@ export function sarifOf(report: HuntReport, folder: string): string {
     invocations: [
       {
         executionSuccessful: isComplete(report),
-        toolExecutionNotifications: notifications.map((text) => ({ level: 'error', message: { text } })),
+        toolExecutionNotifications: [
+          ...notifications.map((text) => ({ level: 'error', message: { text } })),
+          ...coverageTexts(report).map((text) => ({ level: 'note', message: { text } })),
+        ],
       },
     ],
     results: findings.map((finding) => resultOf(finding, folder)),

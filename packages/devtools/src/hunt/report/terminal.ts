@@ -4,6 +4,7 @@ import { cut } from '../../html/svg-text.ts'
 import { type HuntFinding, hasSameLines, shownSteps } from '../finding.ts'
 import {
   countTexts,
+  coverageTexts,
   explanationOf,
   failuresOf,
   findingsOf,
@@ -105,7 +106,11 @@ export function summaryLines(report: HuntReport, width: number): string[] {
   const { results, problems, acceptedFile } = report
   const [race] = failuresOf(report)
   const remembered = results.filter(({ isRemembered }) => isRemembered).length
+  const calls = coverageTexts(report).flatMap((text) =>
+    wrapped(text, width - 4, '').map((line, at) => (at === 0 ? '  ' : '    ') + line),
+  )
   return [
+    ...(calls.length > 0 ? ['CALLS', ...calls, ''] : []),
     ...reasonsOf(report).flatMap((group) => groupLines('NO VERDICT: ', group, width)),
     ...problems.map((problem) => `PROBLEM ${problem}`),
     ...(race === undefined

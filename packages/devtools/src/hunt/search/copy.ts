@@ -56,6 +56,8 @@ export const POLLER_MS = 1_100
 /** So many parked pollers may exhaust a pool. */
 const PILE = 3
 const STUCK_MS = 100
+/** The bounds of the silence after which a request counts as waiting for a lock in another server. */
+const OUTSIDE_LOCK_MS = { min: 400, max: 5_000 }
 const BACKLOG_MS = 20
 const DRAIN_MS = 5_000
 const OPENS: readonly StatementKind[] = ['begin', 'set transaction', 'savepoint', 'commit', 'rollback']
@@ -69,6 +71,10 @@ export class Copy implements ProxyHandler {
   phase: 'starting' | 'learning' | 'frozen' | 'login' = 'starting'
   /** When the last statement arrived. */
   lastMs = 0
+  /** The other copy, if both may use an outside server. */
+  rival: Copy | undefined
+  /** For each kind of request, its longest silence while it ran alone. */
+  readonly #silencesMs = new Map<string, number>()
   #turn: Turn | undefined
   #relay: Relay | undefined
   readonly #units = new Map<Session, Unit>()
@@ -120,9 +126,13 @@ export class Copy implements ProxyHandler {
       finish = resolve
     })
     const treatment = new Treatment(task, interception.trial)
-    const turn: Turn = { task, interception, treatment, done, isAnswered: false, activeMs: 0 }
+    const turn: Turn = { task, interception, treatment, done, isAnswered: false, activeMs: performance.now() }
     const began = new Error('the application sent neither a statement nor a response')
-    const exchange = { began, isInTransit: () => !hasAsked(task), changed: () => this.#changed(100) }
+    const exchange = {
+      began,
+      isInTransit: () => !hasAsked(task) && !this.#waitsOutside(turn),
+      changed: () => this.#changed(100),
+    }
     this.#turn = turn
     this.#kind = kind
     task.exchanges.add(exchange)
@@ -194,6 +204,20 @@ export class Copy implements ProxyHandler {
       this.#busy > 0 || this.isServing || [...this.#units.values()].some(({ sender }) => sender !== undefined)
     for (const endMs = performance.now() + DRAIN_MS; isActive() && performance.now() < endMs; )
       await this.#changed(100)
+  }
+
+  /**
+   * True if the request seems to wait for a lock that its rival holds in another server, such as Redis. The rival
+   * then takes a step. That step may release the lock, so the silence is measured anew.
+   */
+  #waitsOutside({ activeMs, isAnswered }: Turn): boolean {
+    if (this.rival === undefined || isAnswered) return false
+    const other = this.rival.#turn
+    const silentMs = performance.now() - Math.max(activeMs, this.rival.lastMs, other?.activeMs ?? 0)
+    const usualMs = this.#silencesMs.get(this.#kind) ?? 0
+    if (other === undefined) this.#silencesMs.set(this.#kind, Math.max(usualMs, silentMs))
+    const { min, max } = OUTSIDE_LOCK_MS
+    return other !== undefined && other.task.pending.length > 0 && silentMs > Math.min(max, min + 2 * usualMs)
   }
 
   #resume(): number {

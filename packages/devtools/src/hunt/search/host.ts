@@ -1,12 +1,13 @@
 /**
  * Starts two copies of the application, which together are called a host. With --serve, a copy is the server.
- * Otherwise it is the user's command, paused at the `StopCondition`.
+ * Otherwise it is the user's command, paused at the `StopCondition`. For Python and Ruby, see `forks.ts`.
  *
  * Each copy starts on its own clone, because two start-ups would disturb each other. The connections of the
  * second copy then move to the clone of the first.
  */
+
 import { setTimeout as delay } from 'node:timers/promises'
-import { HoldfastError, messageOf } from 'holdfast/internal'
+import { HoldfastError, messageOf, plural } from 'holdfast/internal'
 import { isTracing } from '../../race/scheduler/call-stacks.ts'
 import { loadSqlParser } from '../../sql/parser.ts'
 import type { AdapterChannel } from '../channel.ts'
@@ -27,6 +28,7 @@ import type {
   CrashScenario,
   DatabaseAddress,
   HttpRequest,
+  HuntScenario,
   PairVerdict,
   RemedySearch,
   Search,
@@ -39,6 +41,7 @@ import { RowReader } from '../recorded-rows.ts'
 import { type Secrets, secretsIn, secretsInFiles } from '../secrets.ts'
 import { Copy, POLLER_MS } from './copy.ts'
 import type { CrashVerdict } from './crash-check.ts'
+import { ForkedTests } from './forks.ts'
 import { Searcher, type Server } from './searcher.ts'
 
 export interface Host {
@@ -79,24 +82,34 @@ export async function withHost<T>(
   await loadSqlParser()
   const { signal, startMs } = options
   const blocked = new Set<string>()
-  const copies = [0, 1].map(() => new RunningCopy(project, options, blocked))
-  const [a, b] = copies as [RunningCopy, RunningCopy]
+  const forks = options.entry.isForked ? new ForkedTests(project, options.entry, blocked) : undefined
+  const running = forks ? [] : [0, 1].map(() => new RunningCopy(project, options, blocked))
+  const copies = forks ? [forks] : running
+  const a = copies[0] as ForkedTests | RunningCopy
+  const unlessForkFailed = <V>({ actions }: HuntScenario | CrashScenario, verdict: V | undefined) => {
+    const [reason] = actions.flatMap(({ image }) => forks?.problemOf(image) ?? [])
+    return reason === undefined && verdict !== undefined
+      ? verdict
+      : { kind: 'unknown' as const, reason: reason ?? problem ?? '' }
+  }
   let problem: string | undefined
   try {
     await Promise.all(copies.map((one) => one.launch()))
-    const ready = Promise.all(copies.map((one) => one.untilReady())).then(async () => {
-      await b.join(a)
-      await checkRights(a.database)
-      return new Searcher({
-        database: a.database,
-        servers: [a, b],
-        blocked,
-        signal,
-        hasOutside: project.allow.length > 0,
-      })
-    })
+    const ready = (forks?.servers() ?? joined(running as [RunningCopy, RunningCopy])).then(
+      async (servers) => {
+        await checkRights(a.database)
+        return new Searcher({
+          database: a.database,
+          servers,
+          blocked,
+          signal,
+          hasOutside: project.allow.length > 0,
+        })
+      },
+    )
     const searcher = await orUndefinedAfter(startMs, ready, signal).catch((error) => {
-      const failure = a.clones.failure ?? b.clones.failure ?? (error instanceof HoldfastError && error)
+      const failure =
+        a.clones.failure ?? copies[1]?.clones.failure ?? (error instanceof HoldfastError && error)
       if (failure) throw failure
       problem = messageOf(error)
       return undefined
@@ -118,21 +131,15 @@ export async function withHost<T>(
       return undefined
     }
     return await use({
-      secrets: [...((await call(() => a.secrets())) ?? []), ...localSecrets(project)],
+      secrets: [...((await call(async () => running[0]?.secrets())) ?? []), ...localSecrets(project)],
       observe: (scenario) => call((one) => one.observe(scenario)),
       get isAlive() {
         return problem === undefined
       },
       search: async (search) =>
-        (await call((one) => one.search(search), search.options.seconds)) ?? {
-          kind: 'unknown',
-          reason: problem ?? '',
-        },
+        unlessForkFailed(search.scenario, await call((one) => one.search(search), search.options.seconds)),
       checkCrash: async (scenario, isThorough = false) =>
-        (await call((one) => one.checkCrash(scenario, isThorough))) ?? {
-          kind: 'unknown',
-          reason: problem ?? '',
-        },
+        unlessForkFailed(scenario, await call((one) => one.checkCrash(scenario, isThorough))),
       remedy: (search) => call((one) => one.remedy(search), search.seconds),
     })
   } finally {
@@ -141,7 +148,15 @@ export async function withHost<T>(
   }
 }
 
-export function startingText({ script }: StopCondition): string {
+async function joined([a, b]: [RunningCopy, RunningCopy]): Promise<[Server, Server]> {
+  await Promise.all([a.untilReady(), b.untilReady()])
+  await b.join(a)
+  return [a, b]
+}
+
+export function startingText({ script, isForked, tests, operations }: StopCondition): string {
+  if (isForked)
+    return `running ${tests ? plural(tests.length, 'test') : 'the tests'} again, to fork at ${plural(operations.length, 'call')}`
   return `starting two copies of ${script === '' ? 'the server' : `the command for ${script}`}; this repeats the start-up, with any calls to other services`
 }
 

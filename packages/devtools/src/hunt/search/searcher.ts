@@ -6,9 +6,9 @@
  * starts with a rehearsal: a serial run in which each action must behave as it did in the recording. If the
  * rehearsal fails, the searcher tries the next entry of `SETTINGS`.
  */
+
 import { isHoldfastError, messageOf } from 'holdfast/internal'
 import { exploreOnce } from '../../race/explore.ts'
-import type { SnapshotRow } from '../../race/oracle/outcome.ts'
 import type { Interception } from '../../race/postgres/intercept-pg.ts'
 import { type Race, resolveRaceOptions } from '../../race/race.ts'
 import { type Proposal, propose } from '../../race/remedy/propose.ts'
@@ -19,7 +19,8 @@ import { realNow, wallClock } from '../../race/scheduler/real-time.ts'
 import type { Exploration } from '../../race/search/explorer.ts'
 import { issuedBy, withRenewedCredentials } from '../credentials.ts'
 import { type DatabaseState, type TableCache, writeDatabaseState } from '../database-state.ts'
-import { findingsIn } from '../finding.ts'
+import { findingsIn, withHarmlessRemovals } from '../finding.ts'
+import { imageAfter } from '../images.ts'
 import {
   type Action,
   type CrashScenario,
@@ -33,9 +34,10 @@ import {
 import type { Response } from '../protocols/send.ts'
 import { connectTo, storeOf } from '../proxy/upstream.ts'
 import { RowReader } from '../recorded-rows.ts'
+import { plainResponse, withoutUpdatedAt } from './compared.ts'
 import type { Copy } from './copy.ts'
 import { type CrashVerdict, checkCrash } from './crash-check.ts'
-import { type PlainResponse, Replayer } from './crash-replayer.ts'
+import { Replayer } from './crash-replayer.ts'
 import { type Declined, observe, rehearse, STALL_MS, unknown } from './rehearse.ts'
 import { RESPONSE, unstablePlaces, withoutPlaces } from './unstable.ts'
 import { windowsOf } from './windows.ts'
@@ -43,11 +45,11 @@ import { windowsOf } from './windows.ts'
 /** A running copy of the application. */
 export interface Server {
   readonly copy: Copy
-  /** The rows before each operation that the copy has reached. */
+  /** The rows before each operation or image that the copy has reached. */
   readonly operations: ReadonlyMap<string, DatabaseState>
   /** Sends a request or calls an operation. In Node, the clock is `aheadMs` ahead from then on. */
   perform(
-    action: Pick<Action, 'request' | 'operation'>,
+    action: Pick<Action, 'request' | 'operation' | 'image'>,
     aheadMs: number,
   ): Promise<{ readonly response?: Response; readonly value?: unknown }>
 }
@@ -73,13 +75,9 @@ interface Application {
 const SETTINGS = ['no cache', 'advancing clock', 'warm cache', 'new login', 'recorded clock'] as const
 type Setting = (typeof SETTINGS)[number]
 
+/** The runs of a brief search, of which four are serial. */
+export const BRIEF_RUNS = 10
 const CACHE_MS = 10 * 60_000
-/**
- * Timestamp columns that are not compared. ORMs often write a stale value back into them. This is harmless,
- * and reporting it would hide more important findings.
- */
-const UPDATED_AT = /updated_?at$/i
-
 interface Found extends Exploration {
   readonly scenario: HuntScenario
   readonly setting: Setting
@@ -108,6 +106,8 @@ export class Searcher {
   constructor(application: Application) {
     this.#application = application
     this.#store = storeOf(application.database)
+    const [{ copy: a }, { copy: b }] = application.servers
+    if (application.hasOutside) [a.rival, b.rival] = [b, a]
   }
 
   async search(search: Search): Promise<PairVerdict> {
@@ -152,7 +152,11 @@ export class Searcher {
         perform: async (action) =>
           plainResponse((await server.perform(action, clock())).response as Response),
       })
-      const tried = await checkCrash({ ...scenario, actions: actions as [Action] }, replayer, isThorough)
+      const tried = await checkCrash(
+        { ...scenario, ...this.#forkedRows(scenario), actions: actions as [Action] },
+        replayer,
+        isThorough,
+      )
         .catch((error): CrashVerdict => ({ kind: 'unknown', reason: messageOf(error) }))
         .finally(() => reader.close())
       if (blocked.size > 0) return blockedCall(blocked)
@@ -240,8 +244,11 @@ export class Searcher {
       ...search.options,
       seconds: Math.max(1, (endMs - realNow()) / 1_000),
     })
-    const found = await exploreOnce({ ...race, stopsEarly }, options)
-    const { report } = found
+    const found = await exploreOnce(
+      { ...race, stopsEarly },
+      search.isBrief ? { ...options, schedules: BRIEF_RUNS } : options,
+    )
+    const report = withHarmlessRemovals(found.report, scenario)
     const { finding, coverage } = report
     if (finding?.anomaly === 'state outlives setup')
       return { ...unknown(finding.explanation), isUnstable: true }
@@ -293,7 +300,7 @@ export class Searcher {
       const perform = this.#taskOf(server, action, () => aheadMs)
       tasks['AB'.charAt(at)] = async () => withoutPlaces(await perform(), RESPONSE, unstable)
     }
-    await this.#load(this.#rowsOf(scenario))
+    await this.#load(this.#forkedRows(scenario)?.state ?? this.#rowsOf(scenario))
     return {
       name: `${first.name} × ${second.name}`,
       definition: { store: this.#store, tasks },
@@ -321,6 +328,15 @@ export class Searcher {
       if (setting === 'advancing clock') this.#aheadMs += CACHE_MS
       return setting === 'advancing clock' ? this.#aheadMs : fixedMs
     }
+  }
+
+  /** An image holds the ids of its own run of the tests, so it needs the rows of that run. */
+  #forkedRows({ actions: [{ image }] }: HuntScenario | CrashScenario) {
+    if (image === undefined) return undefined
+    const { operations } = this.#application.servers[0]
+    const state = operations.get(image)
+    if (state === undefined) throw new Error(`the call ${image} no longer uses the database`)
+    return { state, after: operations.get(imageAfter(image)) }
   }
 
   /** An operation is a closure over the ids of one run. It needs the rows of that run, in both copies. */
@@ -397,26 +413,7 @@ function ignoredRemarks(places: readonly string[]): string[] {
   return names.length === 0 ? [] : [`${names.join(', ')} ${rest} not compared`]
 }
 
-function withoutUpdatedAt(row: SnapshotRow['r']): SnapshotRow['r'] {
-  return Object.fromEntries(Object.entries(row).filter(([name]) => !UPDATED_AT.test(name)))
-}
-
 function blockedCall(targets: ReadonlySet<string>): { kind: 'unknown'; reason: string } {
   const reason = `a call to ${[...targets].join(', ')} was blocked, because calls to outside services are not repeated without --allow`
   return { kind: 'unknown', reason }
-}
-
-function plainResponse({ status, headers, body }: Response): PlainResponse {
-  // A page shows far more than its request has decided.
-  const isPage = /html/.test(headers['content-type'] ?? '') && (status < 400 || /<html\b/i.test(body))
-  const title = () => (status < 400 ? undefined : /<title>([^<]*)/i.exec(body)?.[1]?.replace(/\s+/g, ' '))
-  return { status, location: headers.location, body: isPage ? title() : parsed(body) }
-}
-
-function parsed(body: string): unknown {
-  try {
-    return JSON.parse(body, (name, value) => (UPDATED_AT.test(name) ? undefined : value))
-  } catch {
-    return body
-  }
 }

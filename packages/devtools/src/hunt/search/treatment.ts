@@ -69,10 +69,13 @@ const outermost = new WeakMap<Session, string | undefined>()
  */
 export function withoutTestSavepoint(session: Session, text: string): string {
   const [statement, other] = analyze(text)
+  if (statement?.kind === 'commit' || statement?.kind === 'rollback') session.ownSavepoints = undefined
   if (statement?.savepoint === undefined || other !== undefined) return text
   const { kind, savepoint } = statement
   const isIdle = session.status === 'I'
   if (kind === 'savepoint' && isIdle) outermost.set(session, savepoint)
+  if (kind === 'savepoint') session.ownSavepoints?.add(savepoint)
+  else if (session.ownSavepoints?.has(savepoint) === false) outermost.set(session, savepoint)
   if (outermost.get(session) !== savepoint) return text
   if (kind === 'savepoint') return isIdle ? 'begin' : text
   if (isIdle) return NO_OPERATION

@@ -11,6 +11,8 @@ interface OracleParts {
   readonly refused: ((given: unknown) => boolean) | undefined
   /** See `Race.rejectsServerErrors`. */
   readonly rejectsServerErrors?: boolean
+  /** True if the tasks are recorded requests, for which nobody can define `refused`. */
+  readonly isRemote?: boolean
 }
 
 /** How a run compares with the serial orders. */
@@ -27,6 +29,8 @@ type SerialVerdict =
       /** The outcomes that would be correct, given that some tasks were refused. */
       readonly partial?: readonly OrderOutcome[]
     }
+
+type JudgedRun = Pick<Run, 'results' | 'refusals'> & Partial<Pick<Run, 'steps'>>
 
 const SERIAL: SerialVerdict = { serial: true, refused: [] }
 
@@ -76,7 +80,7 @@ export class SerialOracle {
     })
   }
 
-  async judge(run: Pick<Run, 'results' | 'refusals'>, outcome: RunOutcome): Promise<SerialVerdict> {
+  async judge(run: JudgedRun, outcome: RunOutcome): Promise<SerialVerdict> {
     for (const order of this.orders()) if (sameOutcome(await this.serial(order), outcome)) return SERIAL
     const all = this.#parts.names.map((_, index) => index)
     const refused: number[] = []
@@ -147,7 +151,7 @@ export class SerialOracle {
    * error can count even if the task caught it.
    */
   async #isRefused(
-    { results, refusals }: Pick<Run, 'results' | 'refusals'>,
+    { results, refusals, steps = [] }: JudgedRun,
     outcome: RunOutcome,
     index: number,
   ): Promise<boolean> {
@@ -159,6 +163,8 @@ export class SerialOracle {
       if (typeof given !== 'number' || !isAmount(await alone())) return true
     }
     if (this.#parts.refused?.(given) === true) return true
+    const own = steps.filter(({ task }) => task === this.#parts.names[index])
+    if (this.#parts.isRemote && hasGivenUp(given, own)) return true
     if (refusals[index] === undefined) return false
     if ('error' in result || given === undefined) return true
     // If the task hid the error and reported success, it is not refused: its caller relies on the write.
@@ -187,6 +193,18 @@ export class SerialOracle {
   #names(order: readonly number[]): string[] {
     return order.map((index) => this.#parts.names[index] as string)
   }
+}
+
+/** True if a request was answered with a 4xx status, and has committed no change. */
+function hasGivenUp(response: unknown, steps: Run['steps']): boolean {
+  let hasChanged = false
+  for (const { result } of steps) {
+    const command = result?.command ?? ''
+    if (command === 'COMMIT' && hasChanged) return false
+    if (command === 'ROLLBACK') hasChanged = false
+    if (['INSERT', 'UPDATE', 'DELETE', 'MERGE'].includes(command) && result?.rowCount) hasChanged = true
+  }
+  return Math.floor((httpStatusOf(response) ?? 0) / 100) === 4
 }
 
 /** True for a number that is not the status of a successful HTTP request. */

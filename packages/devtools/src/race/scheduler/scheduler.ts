@@ -372,7 +372,16 @@ export class RaceScheduler {
     }
     // Another task's code may have resumed an idle task. Give that task time to run.
     for (const task of this.#tasks) if (this.#isIdle(task)) await eventLoopTurn()
-    return woke
+    return (await this.#resumeRemote()) || woke
+  }
+
+  /** Waits for tasks in other processes, whose lock in another server may be free now. True if there is one. */
+  async #resumeRemote(): Promise<boolean> {
+    const waiting = this.#tasks.filter(
+      (task) => this.#isIdle(task) && [...task.exchanges].some(({ changed }) => changed),
+    )
+    for (const task of waiting) await this.#runUntilWaiting(task)
+    return waiting.length > 0
   }
 
   #isIdle(task: Task): boolean {

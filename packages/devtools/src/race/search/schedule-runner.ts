@@ -78,6 +78,7 @@ export class ScheduleRunner {
         this.#outcomeOf(await this.#execution.run(serially(order), { only: order })),
       refused: race.definition.refused,
       rejectsServerErrors: race.rejectsServerErrors === true,
+      isRemote: race.remote !== undefined,
     })
   }
 

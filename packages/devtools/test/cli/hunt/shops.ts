@@ -26,7 +26,7 @@ export async function expectFourRaces(
   const broken = await run([...QUICK, ...args], env)
   expect(broken.code, broken.all).toBe(1)
   const races: HuntFinding[] = JSON.parse(broken.out).races
-  const routes = races.map(({ pair }) => /[a-z]+/.exec(pair[0])?.[0])
+  const routes = races.map(({ pair }) => /[A-Z]?[a-z]+/.exec(pair[0])?.[0].toLowerCase())
   expect(routes.sort(), broken.all).toEqual(['reserve', 'signup', 'transfer', 'withdraw'])
   const repaired = await run([...QUICK, '--fresh', ...args], { ...env, FIXED: '1' })
   expect(repaired.code, repaired.all).toBe(0)

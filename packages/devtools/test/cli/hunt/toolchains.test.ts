@@ -1,6 +1,6 @@
-/** The shops in Go and Java. They need `go`, a JDK and Maven, and download their drivers. */
+/** The shops in Go, Java and Ruby. They need `go`, a JDK, Maven and Rails, and download their drivers. */
 import { execSync } from 'node:child_process'
-import { it } from 'vitest'
+import { expect, it } from 'vitest'
 import { expectFourRaces, shop } from './shops.ts'
 
 const JARS = ['org.postgresql:postgresql:42.7.4', 'com.zaxxer:HikariCP:5.1.0', 'org.slf4j:slf4j-api:2.0.16']
@@ -20,3 +20,11 @@ it.each([
   execSync(build, { cwd: user.folder.path })
   await expectFourRaces(user, ['--serve', serve, '--allow', 'any', '--', 'node', 'client.mjs'])
 })
+
+it.each(['ruby', 'rspec'])(
+  'finds the four races of Rails tests under %s, and names their lines',
+  async (runner) => {
+    const races = await expectFourRaces(await shop(), ['--', runner, 'rails_shop.rb'])
+    expect(JSON.stringify(races)).toContain('account.update!(balance')
+  },
+)

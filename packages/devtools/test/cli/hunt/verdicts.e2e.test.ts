@@ -39,7 +39,6 @@ it('passes if only bodies and random tokens differ', async () => {
   const { code, out, all } = await hunt('--json --schedules 16')
   expect(code, all).toBe(0)
   expect(lines(JSON.parse(out).notes)).toEqual([
-    expect.stringMatching(/^POST \/redeem: [AB] returned status 410 instead of 400$/),
     expect.stringMatching(/ \/tasks: result of [AB]: body\.(total|page\.length) is \d instead of \d$/),
   ])
 })
@@ -159,8 +158,11 @@ export async function withdraw(q: Query) {
 })
 
 it('prints a race once if several routes share its lines, and writes a file for each pair', async () => {
-  const { hunt } = await application('create table settings (id serial primary key)', {
-    routes: { 'POST /a': 'await ensureSettings()', 'POST /b': 'await ensureSettings()' },
+  const { hunt } = await application('create table settings (id serial primary key); create table page ()', {
+    routes: {
+      'POST /a': 'await ensureSettings()',
+      'POST /b': `await q('select from page'); await ensureSettings()`,
+    },
     client: `async function ensureSettings() {
         const found = await q('select id from settings')
         if (found.length === 0) await q('insert into settings default values')

@@ -1,6 +1,6 @@
 """The adapter of `holdfast hunt` for Python. PYTHONPATH loads it into each process of the user's command.
 
-It redirects connections to PostgreSQL, reports the requests of test clients, names the lines that send SQL, and
+It redirects connections to PostgreSQL, reports requests and jobs, names the lines that send SQL, and
 blocks calls to other services. It imports a library only after the application has imported it.
 """
 
@@ -8,18 +8,15 @@ import base64
 import contextlib
 import importlib.machinery
 import importlib.util
-import io
 import json
 import os
 import socket
 import sys
 import sysconfig
 import threading
-import urllib.parse
 
 SETTINGS = json.loads(os.environ.get("HOLDFAST_HUNT", "null"))
 PLUMBING = {"django", "sqlalchemy", "sqlmodel", "psycopg", "asgiref", "peewee", "sitecustomize"}
-TRANSPORT = {"host", "connection", "content-length", "transfer-encoding", "accept-encoding"}
 STANDARD_LIBRARY = sysconfig.get_path("stdlib")
 MAX_FRAMES = 12
 
@@ -64,7 +61,9 @@ def proxied(given):
         for name in ("host", "port", "sslmode")
     )
     ports, key = channel().ports, (given.get("hostaddr") or host, int(port or 5432), sslmode)
-    if key not in ports:
+    if "run" in SETTINGS:  # a fork of an image
+        ports[key] = SETTINGS["run"]["port"]
+    elif key not in ports:
         ports[key] = channel().call("route", dict(zip(("host", "port", "sslmode"), key)))
     return {"host": "127.0.0.1", "hostaddr": "127.0.0.1", "port": ports[key], "sslmode": "disable"}
 
@@ -85,9 +84,16 @@ def patch_psycopg(psycopg):
 
 
 def patch_psycopg2(psycopg2):
+    class Cursor(psycopg2.extensions.cursor):
+        def execute(self, query, vars=None):
+            return super().execute(located(query), vars)
+
     def connect(original, dsn, *args, **kwargs):
         tools = psycopg2.extensions
-        return original(tools.make_dsn(dsn, **proxied(tools.parse_dsn(dsn))), *args, **kwargs)
+        connection = original(tools.make_dsn(dsn, **proxied(tools.parse_dsn(dsn))), *args, **kwargs)
+        if type(connection) is tools.connection:
+            connection.cursor_factory = Cursor
+        return connection
 
     wrap(psycopg2, "_connect", connect)
 
@@ -110,17 +116,24 @@ def callers():
     frame = sys._getframe()
     # The asynchronous API of SQLAlchemy runs in a greenlet, whose parent has the application's frames.
     outer = sys.modules["greenlet"].getcurrent().parent if "greenlet" in sys.modules else None
-    # The frames outside the event loop belong to the server, not to the request.
-    while frame is not None and frame.f_globals.get("__name__") != "asyncio.events":
+    # The frames outside the event loop, or outside the call of a test, do not belong to the request.
+    while frame is not None and frame.f_globals.get("__name__") not in ("asyncio.events", "holdfast_hunt_calls"):
         yield frame
         frame = frame.f_back
         if frame is None and outer is not None:
             frame, outer = outer.gr_frame, outer.parent
 
 
+def is_other_task():
+    """True in a task of the event loop that belongs to no call, such as a poller."""
+    has_loop = "asyncio" in sys.modules and sys.modules["asyncio"]._get_running_loop() is not None
+    return has_loop and not sys.modules["holdfast_hunt_calls"].is_inside.get()
+
+
 def located(sql):
-    """Appends the call stack to a statement, as a comment."""
-    if SETTINGS["role"] != "copy" or not isinstance(sql, str) or not sql or "/*holdfast=" in sql:
+    """Appends the call stack to a statement, as a comment. In a recording, this marks background work."""
+    is_wanted = is_other_task() if SETTINGS["role"] == "tests" else SETTINGS["role"] == "copy" or "run" in SETTINGS
+    if not is_wanted or not isinstance(sql, str) or not sql or "/*holdfast=" in sql:
         return sql
     frames = []
     for frame in callers():
@@ -143,77 +156,6 @@ def patch_sqlalchemy(default):
         wrap(default.DefaultDialect, name, lambda run, self, cursor, sql, *args, **kwargs: run(self, cursor, located(sql), *args, **kwargs))
 
 
-# Test clients
-
-
-@contextlib.contextmanager
-def recorded(method, url, headers, body, state=threading.local()):
-    """Reports a request. The caller adds the status, and the route if it is known."""
-    if getattr(state, "is_inside", False):
-        yield {}
-        return
-    headers = {name: value for name, value in headers.items() if name not in TRANSPORT and value}
-    try:
-        text, encoding = body.decode(), "utf8"
-    except UnicodeDecodeError:
-        text, encoding = base64.b64encode(body).decode(), "base64"
-    request = {"method": method, "url": url, "headers": headers, "body": text, "encoding": encoding}
-    ended = {"id": channel().call("begin", {"script": "", "isTest": True}), "request": request, "status": 500}
-    state.is_inside = True
-    try:
-        yield ended
-    finally:
-        state.is_inside = False
-        channel().call("end", ended)
-
-
-def recorded_wsgi(environ, **added):
-    body = environ["wsgi.input"].read()
-    environ["wsgi.input"] = io.BytesIO(body)
-    names = [name for name in environ if name.startswith(("HTTP_", "CONTENT_TYPE"))]
-    headers = {name.replace("HTTP_", "", 1).lower().replace("_", "-"): str(environ[name]) for name in names}
-    path = urllib.parse.quote(environ.get("SCRIPT_NAME", "") + environ["PATH_INFO"], safe="/:@,=+", encoding="latin1")
-    url = f"{path}?{environ['QUERY_STRING']}" if environ.get("QUERY_STRING") else path
-    return recorded(environ["REQUEST_METHOD"], url, {**headers, **added}, body)
-
-
-def patch_django_client(client):
-    def handle(original, self, environ):
-        from django.conf import settings
-
-        # The test client skips the CSRF check, but the server does not. Any token passes if cookie and header agree.
-        token, header = "h" * 32, settings.CSRF_HEADER_NAME[5:].lower().replace("_", "-")
-        cookie = "; ".join(filter(None, [environ.get("HTTP_COOKIE"), f"{settings.CSRF_COOKIE_NAME}={token}"]))
-        csrf = {} if self.enforce_csrf_checks else {"cookie": cookie, header: token}
-        with recorded_wsgi(environ, **csrf) as ended:
-            response = original(self, environ)
-            route = getattr(response.wsgi_request.resolver_match, "route", None)
-            ended.update(status=response.status_code, route=route and "^" not in route and "(" not in route and "/" + route.rstrip("$"))
-            return response
-
-    wrap(client.ClientHandler, "__call__", handle)
-
-
-def patch_werkzeug_client(test):
-    def run(original, app, environ, *args, **kwargs):
-        with recorded_wsgi(environ) as ended:
-            result = original(app, environ, *args, **kwargs)
-            ended["status"] = int(result[1][:3])
-            return result
-
-    wrap(test, "run_wsgi_app", run)
-
-
-def patch_starlette_client(testclient):
-    def handle(original, self, request):
-        with recorded(request.method, request.url.raw_path.decode(), dict(request.headers), request.read()) as ended:
-            response = original(self, request)
-            ended["status"] = response.status_code
-            return response
-
-    wrap(testclient._TestClientTransport, "handle_request", handle)
-
-
 # Outside services
 
 
@@ -231,7 +173,7 @@ def watch_outside():
             hosts[args[1]] = args[0]
         elif event == "socket.connect" and args[1] != SETTINGS["socket"]:
             key = args[1][1] if isinstance(args[1], tuple) else args[1]
-            if key not in channel().ports.values():
+            if key not in (*channel().ports.values(), SETTINGS.get("run", {}).get("port")):
                 targets[key] = f"{hosts.pop(key, args[1][0])}:{key}" if isinstance(key, int) else str(key)
                 check(targets[key])
         elif event in ("subprocess.Popen", "os.system"):
@@ -270,11 +212,6 @@ PATCHES = {
     "django.db.backends.utils": patch_django_cursor,
     "sqlalchemy.engine.default": patch_sqlalchemy,
 }
-TEST_CLIENTS = {
-    "django.test.client": patch_django_client,
-    "werkzeug.test": patch_werkzeug_client,
-    "starlette.testclient": patch_starlette_client,
-}
 
 
 class PatchAfterImport:
@@ -295,8 +232,8 @@ def run_hidden_sitecustomize():
 
 run_hidden_sitecustomize()
 if SETTINGS is not None:
-    if SETTINGS["role"] == "tests":
-        PATCHES.update(TEST_CLIENTS)
+    if SETTINGS["role"] in ("tests", "forked"):
+        PATCHES.update(importlib.import_module("holdfast_hunt_calls").PATCHES)
     if "any" not in SETTINGS["allow"]:
         watch_outside()
     sys.meta_path.insert(0, PatchAfterImport())

@@ -1,0 +1,201 @@
+# The adapter of `holdfast hunt` for Rails.
+#
+# It redirects connections to PostgreSQL, reports requests and jobs, names the lines that send SQL, blocks calls to
+# other services, and forks the test at the calls that a search needs. See search/forks.ts.
+require 'socket'
+
+module HoldfastHunt
+  MAX_FRAMES = 12
+  @lock, @counts, @ports = Mutex.new, Hash.new(0), {}
+
+  class << self
+    attr_accessor :test
+    # Set in a fork of an image.
+    attr_reader :run
+
+    def settings
+      require 'json' unless @settings # Not earlier, because Bundler chooses the version.
+      @settings ||= JSON.parse(ENV.fetch('HOLDFAST_HUNT'))
+    end
+
+    def ask(method, value)
+      @lock.synchronize do
+        unless @pid == Process.pid
+          @pid, @socket, @ports = Process.pid, UNIXSocket.new(settings['socket']), {}
+          exchange('hello', { pid: @pid, isNode: false })
+        end
+        exchange(method, value)
+      end
+    end
+
+    def port_for(address)
+      run ? run['port'] : (@pid == Process.pid && @ports[address]) || ask('route', address).tap { |port| @ports[address] = port }
+    end
+
+    def selected?(name)
+      tests = settings.dig('entry', 'tests')
+      tests.nil? || tests.include?(name)
+    end
+
+    def check_outside(target)
+      return unless run || Thread.current[:holdfast_call]
+      allowed = settings['allow'].map { |one| one.sub('localhost:', '127.0.0.1:') }
+      return if (allowed & ['any', target.sub('localhost:', '127.0.0.1:')]).any?
+      raise Errno::ECONNREFUSED, "holdfast hunt does not repeat calls to #{target}" if ask('outside', target)
+    end
+
+    def located(sql)
+      return sql unless run && sql.is_a?(String) && defined?(Rails.root)
+      own = caller_locations.select { |one| one.absolute_path&.start_with?("#{Rails.root}/") && !one.path.include?('/gems/') }
+      frames = own.first(MAX_FRAMES).map { |one| { file: one.absolute_path, line: one.lineno, column: 1, isOwn: true } }
+      "#{sql}\n/*holdfast=#{[JSON.generate(frames)].pack('m0')}*/"
+    end
+
+    def request(env, &respond)
+      headers = { cookie: env['HTTP_COOKIE'], authorization: env['HTTP_AUTHORIZATION'] }.compact
+      call(env['REQUEST_METHOD'], env['PATH_INFO'].to_s.dup.force_encoding('UTF-8').scrub, headers, &respond)
+    end
+
+    # Surrounds a request or a job. The block returns a Rack response.
+    def call(method, url, headers, &respond)
+      return yield if run || Thread.current[:holdfast_call]
+      begin
+        key = Thread.current[:holdfast_call] = "#{test}##{@counts[test] += 1}"
+        request = { method: method, url: url, headers: headers, body: '', encoding: 'utf8' }
+        return record(key, request, &respond) if settings['role'] == 'tests'
+        is_wanted = settings['entry']['operations'].include?(key)
+        leave_image(key, &respond) if is_wanted
+        yield
+      ensure
+        Thread.current[:holdfast_call] = nil
+        ask('passed', key) if is_wanted
+      end
+    end
+
+    private
+
+    def exchange(method, value)
+      @socket.puts JSON.generate({ id: 1, method: method, value: value })
+      reply = JSON.parse(@socket.readline)
+      reply.key?('error') ? raise("holdfast hunt: #{reply['error']}") : reply['value']
+    end
+
+    def record(key, request)
+      memory = File.read('/proc/self/status')[/VmRSS:\s*(\d+)/, 1].to_i * 1024 if File.exist?('/proc/self/status')
+      id = ask('begin', { script: test.to_s, isTest: true, image: key, memoryBytes: memory, reconnects: true })
+      response = yield
+    ensure
+      ask('end', { id: id, request: request, status: response ? response.first : status_of($!) })
+    end
+
+    # In tests, Rails may raise the errors that it would turn into a 404 or a 409 in production.
+    def status_of(error)
+      defined?(ActionDispatch) ? ActionDispatch::ExceptionWrapper.status_code_for_exception(error.class.name) : 500
+    end
+
+    # Rails drops its connections after a fork, and with them the transaction of the test.
+    def leave_image(key, &respond)
+      ask('image', { key: key, ports: [] })
+      queues = ObjectSpace.each_object(Queue).select { |one| one.num_waiting > 0 }
+      return if Process.fork
+      begin
+        ObjectSpace.each_object(TCPSocket) { |one| one.close rescue IOError }
+        queues.each { |one| one.extend(LostQueue) }
+        while (@run = ask('next', key)) && (pid = Process.fork)
+          Process.detach(pid)
+        end
+        ask('started', { id: run['id'], pid: Process.pid })
+        ask('finished', { id: run['id'], **outcome(&respond) })
+      ensure
+        exit!(0) # The rest of the test must not run again.
+      end
+    end
+
+    def outcome
+      status, headers, body = yield
+      text = String.new
+      body.each { |part| text << part.b }
+      body.close if body.respond_to?(:close)
+      { status: status, headers: headers.to_h.transform_keys(&:downcase), body: text.force_encoding('UTF-8').scrub }
+    rescue Exception => e
+      { status: status_of(e), headers: {}, body: e.class.name }
+    end
+  end
+
+  # A queue whose reader has not survived the fork.
+  module LostQueue
+    %i[push << enq].each do |name|
+      define_method(name) { |*| HoldfastHunt.ask('finished', { id: HoldfastHunt.run['id'], problem: 'hands work to another thread' }) }
+    end
+  end
+
+  module Application
+    def call(env) = HoldfastHunt.request(env) { super(env) }
+  end
+
+  # Controller tests enter here.
+  module Controller
+    def dispatch(name, request, response) = HoldfastHunt.request(request.env) { super(name, request, response) }
+  end
+
+  module Job
+    def perform_now = HoldfastHunt.call('JOB', self.class.name, {}) { [200, {}, [], super()] }.last
+  end
+
+  module Connect
+    def connect(*args, &block)
+      parsed = PG::Connection.conninfo_parse(PG::Connection.parse_connect_args(*args))
+      given = parsed.to_h { |one| [one[:keyword].to_sym, one[:val]] }.compact
+      host, port, sslmode = %i[host port sslmode].map { |name| (given[name] || ENV["PG#{name.upcase}"]).to_s[/[^,]*/] }
+      port = HoldfastHunt.port_for({ host: host, port: port.empty? ? 5432 : port.to_i, sslmode: sslmode })
+      super(given.merge(host: '127.0.0.1', hostaddr: '127.0.0.1', port: port, sslmode: 'disable'), &block).extend(Lines)
+    end
+  end
+
+  module Lines
+    %i[exec async_exec exec_params query].each do |name|
+      define_method(name) { |sql, *rest, &block| super(HoldfastHunt.located(sql), *rest, &block) }
+    end
+
+    def prepare(name, sql, *rest) = super(name, HoldfastHunt.located(sql), *rest)
+  end
+
+  module MinitestTest
+    def run
+      HoldfastHunt.test = "#{self.class.name}##{name}"
+      HoldfastHunt.selected?(HoldfastHunt.test) ? super : Minitest::Result.from(tap { self.time = 0 })
+    end
+  end
+
+  module RSpecExample
+    def run(*) = HoldfastHunt.selected?(HoldfastHunt.test = id) ? super : true
+  end
+
+  def self.guard(holder, *names, &target_of)
+    holder.prepend(Module.new do
+      names.each do |name|
+        define_method(name) do |*args, &block|
+          HoldfastHunt.check_outside(target_of.call(*args))
+          super(*args, &block)
+        end
+        ruby2_keywords name
+        private name if holder.private_method_defined?(name)
+      end
+    end)
+  end
+
+  guard(TCPSocket, :initialize) { |host, port| "#{host}:#{port}" }
+  guard(Socket, :connect, :connect_nonblock) { |to| (to.is_a?(String) ? Addrinfo.new(to) : to).inspect_sockaddr }
+  program = proc { |*args| "the program #{File.basename(args.flatten.grep(String).first.to_s[/\S*/])}" }
+  guard(Kernel, :system, :spawn, :`, &program)
+  guard(Process.singleton_class, :spawn, &program)
+  guard(IO.singleton_class, :popen, &program)
+
+  patches = { 'Rails::Application' => Application, 'ActionController::Metal' => Controller, 'ActiveJob::Base' => Job,
+              'PG' => Connect, 'Minitest::Test' => MinitestTest, 'RSpec::Core::Example' => RSpecExample }
+  name_of = Module.instance_method(:name)
+  TracePoint.trace(:end) do |point|
+    patch = patches.delete(name_of.bind_call(point.self))
+    (patch == Connect ? point.self.singleton_class : point.self).prepend(patch) if patch
+  end
+end

@@ -1,0 +1,29 @@
+/** Reduces rows and responses to what a search compares. Pure. */
+import type { SnapshotRow } from '../../race/oracle/outcome.ts'
+import type { Response } from '../protocols/send.ts'
+import type { PlainResponse } from './crash-replayer.ts'
+
+/**
+ * Timestamp columns that are not compared. ORMs often write a stale value back into them. This is harmless,
+ * and reporting it would hide more important findings.
+ */
+const UPDATED_AT = /updated_?at$/i
+
+export function withoutUpdatedAt(row: SnapshotRow['r']): SnapshotRow['r'] {
+  return Object.fromEntries(Object.entries(row).filter(([name]) => !UPDATED_AT.test(name)))
+}
+
+export function plainResponse({ status, headers, body }: Response): PlainResponse {
+  // A page shows far more than its request has decided.
+  const isPage = /html/.test(headers['content-type'] ?? '') && (status < 400 || /<html\b/i.test(body))
+  const title = () => (status < 400 ? undefined : /<title>([^<]*)/i.exec(body)?.[1]?.replace(/\s+/g, ' '))
+  return { status, location: headers.location, body: isPage ? title() : parsed(body) }
+}
+
+function parsed(body: string): unknown {
+  try {
+    return JSON.parse(body, (name, value) => (UPDATED_AT.test(name) ? undefined : value))
+  } catch {
+    return body
+  }
+}

@@ -1,0 +1,203 @@
+/**
+ * Repeats the calls of tests in Python and Ruby. The tests run once more, on a clone, and fork before each call
+ * that the search needs. The child waits as a frozen *image*. For each run the image forks again, makes its
+ * call through the proxy of copy A or B, and exits. So each run has the login, the stubs and the memory of its test.
+ *
+ * The tests stay paused after the last of these calls, so that they do not drop their tables. All forks are in the
+ * process group of the command, and end with it. See docs/design/0055-fork-the-test.md.
+ */
+import { messageOf } from 'holdfast/internal'
+import type { AdapterChannel } from '../channel.ts'
+import { Clones } from '../clones.ts'
+import type { DatabaseState } from '../database-state.ts'
+import { type Launched, launch, orUndefinedAfter, type Project, signalAll } from '../launch.ts'
+import type { DatabaseAddress, StopCondition } from '../model.ts'
+import type { Response } from '../protocols/send.ts'
+import { PgProxy } from '../proxy/proxy.ts'
+import type { SavedSession } from '../proxy/session.ts'
+import { RowReader } from '../recorded-rows.ts'
+import { Copy } from './copy.ts'
+import { STALL_MS } from './rehearse.ts'
+import type { Server } from './searcher.ts'
+
+type Outcome = Omit<Response, 'bytes'> | { readonly problem: string }
+
+interface Image {
+  /** The runs for which the image has yet to fork. */
+  readonly orders: { readonly id: number; readonly port: number }[]
+  wake?: (value?: unknown) => void
+  /** Why the call cannot be repeated. */
+  problem?: string
+}
+
+/** A silent fork is ended before the scheduler gives up on it. */
+const SILENT_MS = STALL_MS - 1_000
+
+export class ForkedTests {
+  readonly clones = new Clones()
+  database!: DatabaseAddress
+  ended!: Promise<string>
+  readonly #project: Project
+  readonly #entry: StopCondition
+  readonly #blocked: Set<string>
+  readonly #copies = [new Copy(), new Copy()]
+  readonly #proxies: PgProxy[] = []
+  readonly #images = new Map<string, Image>()
+  readonly #rows = new Map<string, DatabaseState>()
+  readonly #readers = new Map<string, RowReader>()
+  readonly #sessions: (SavedSession | undefined)[] = []
+  readonly #runs = new Map<number, { pid?: number; finish(outcome: Outcome): void }>()
+  /** The database that each process has used last. */
+  readonly #targets = new Map<object | undefined, DatabaseAddress>()
+  /** The call that each process is making. */
+  readonly #current = new Map<object | undefined, string>()
+  readonly #missing: Set<string>
+  #launched: Launched | undefined
+  #count = 0
+  #pause = (_: AdapterChannel): void => {}
+  readonly #paused = new Promise<AdapterChannel>((resolve) => {
+    this.#pause = resolve
+  })
+
+  constructor(project: Project, entry: StopCondition, blocked: Set<string>) {
+    this.#project = project
+    this.#entry = entry
+    this.#blocked = blocked
+    this.#missing = new Set(entry.operations)
+  }
+
+  async launch(): Promise<void> {
+    this.#launched = await launch(this.#project, {
+      role: 'forked',
+      settings: { entry: this.#entry },
+      clones: this.clones,
+      handler: {
+        handle: async (session, group) => {
+          const {
+            login: { owner },
+            target,
+          } = session
+          const isOther = this.#targets.get(owner)?.database !== target.database
+          this.#targets.set(owner, target)
+          if (isOther) await this.#readRows(owner)
+          session.reply(await group.run())
+        },
+      },
+      handlersOf: (channel) => ({
+        image: ({ key, ports }: { key: string; ports: number[] }) => this.#save(channel(), key, ports),
+        passed: async (key: string) => {
+          this.#current.delete(channel())
+          this.#missing.delete(key)
+          if (this.#missing.size === 0) await new Promise(() => this.#pause(channel()))
+        },
+        next: async (key: string) => {
+          const image = this.#images.get(key) as Image
+          if (image.orders.length === 0) await new Promise((wake) => Object.assign(image, { wake }))
+          return image.orders.shift()
+        },
+        started: ({ id, pid }: { id: number; pid: number }) => {
+          const run = this.#runs.get(id)
+          if (run === undefined) return signalAll('SIGKILL', [pid])
+          run.pid = pid
+          void channel().closed.then(() => run.finish({ problem: 'has crashed' }))
+        },
+        finished: ({ id, ...outcome }: Outcome & { id: number }) => this.#runs.get(id)?.finish(outcome),
+        outside: (target: string) => this.#missing.size === 0 && Boolean(this.#blocked.add(target)),
+      }),
+    })
+    this.ended = this.#launched.ended.then(() => this.notReady(), messageOf)
+  }
+
+  notReady(): string {
+    const [key] = this.#missing
+    return `the second run of the command ${key === undefined ? 'has ended' : `did not reach the call ${key}`}; its output ends with: ${this.#launched?.output()}`
+  }
+
+  /** Waits for all images, and returns the copies A and B. */
+  async servers(): Promise<[Server, Server]> {
+    const paused = await Promise.race([this.#paused, this.ended])
+    if (typeof paused === 'string') throw new Error(paused)
+    const database = this.#targets.get(paused)
+    if (database === undefined)
+      throw new Error('the tests have not connected to PostgreSQL through the proxy')
+    this.database = database
+    for (const session of (this.#launched as Launched).proxy.sessions) {
+      // The transaction of the test may have created the tables.
+      if (session.login.owner === paused)
+        await orUndefinedAfter(
+          SILENT_MS,
+          session.borrow((query) => query('commit')).catch(() => {}),
+        )
+      session.end(true)
+    }
+    const servers = this.#copies.map(async (copy): Promise<Server> => {
+      const clones = {
+        of: async (given: DatabaseAddress) => ({ ...given, ssl: database.ssl, database: database.database }),
+        confine: this.clones.confine.bind(this.clones),
+      }
+      const proxy = new PgProxy(copy, clones, this.#project.progress, this.#sessions)
+      this.#proxies.push(proxy)
+      const port = await proxy.route(database)
+      copy.phase = 'frozen'
+      return { copy, operations: this.#rows, perform: ({ image = '' }) => this.#perform(image, port) }
+    })
+    return (await Promise.all(servers)) as [Server, Server]
+  }
+
+  async stop(): Promise<void> {
+    await this.#launched?.stop()
+    for (const run of this.#runs.values()) run.finish({ problem: 'was stopped' })
+    for (const proxy of this.#proxies) proxy.close()
+  }
+
+  /** Saves the rows, and the sessions whose clients have these ports. Returns the numbers of the sessions. */
+  async #save(owner: AdapterChannel, key: string, ports: readonly number[]): Promise<number[]> {
+    this.#images.set(key, { orders: [] })
+    this.#current.set(owner, key)
+    await this.#readRows(owner)
+    const open = [...(this.#launched as Launched).proxy.sessions]
+    const saved = await Promise.all(ports.map((port) => open.find((one) => one.clientPort === port)?.save()))
+    return saved.map((one) => this.#sessions.push(one) - 1)
+  }
+
+  async #readRows(owner: object | undefined): Promise<void> {
+    const [key, target] = [this.#current.get(owner), this.#targets.get(owner)]
+    if (key === undefined || target === undefined) return
+    const reader = this.#readers.get(target.database) ?? new RowReader(target)
+    this.#readers.set(target.database, reader)
+    const own = [...(this.#launched as Launched).proxy.sessions].filter(({ login }) => login.owner === owner)
+    this.#rows.set(key, await reader.read(own).finally(() => reader.close()))
+  }
+
+  async #perform(key: string, port: number): ReturnType<Server['perform']> {
+    const image = this.#images.get(key) as Image
+    const outcome = image.problem === undefined ? await this.#fork(image, port) : { problem: image.problem }
+    if (!('problem' in outcome)) return { response: { ...outcome, bytes: Buffer.from(outcome.body) } }
+    image.problem = outcome.problem
+    throw new Error(this.problemOf(key))
+  }
+
+  /** Says why a fork has failed. No result that involves this call can be trusted then. */
+  problemOf(key = ''): string | undefined {
+    const problem = this.#images.get(key)?.problem
+    return (
+      problem &&
+      `the call ${key} ${problem} in a fork of its test. Threads do not survive a fork: use --serve`
+    )
+  }
+
+  async #fork(image: Image, port: number): Promise<Outcome> {
+    const [id, beganMs] = [++this.#count, performance.now()]
+    const finished = new Promise<Outcome>((finish) => this.#runs.set(id, { finish }))
+    image.orders.push({ id, port })
+    image.wake?.()
+    const leftMs = () =>
+      Math.max(beganMs, ...this.#copies.map(({ lastMs }) => lastMs)) + SILENT_MS - performance.now()
+    let outcome: Outcome | undefined
+    while (outcome === undefined && leftMs() > 0) outcome = await orUndefinedAfter(leftMs(), finished)
+    const pid = this.#runs.get(id)?.pid
+    if (pid !== undefined) signalAll('SIGKILL', [pid])
+    this.#runs.delete(id)
+    return outcome ?? { problem: 'does not answer' }
+  }
+}

@@ -1,0 +1,83 @@
+/** Tests that `holdfast hunt` passes correct code, and nothing that it has not seen. */
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { expect, it, onTestFinished } from 'vitest'
+import { application, BANK } from './project.ts'
+
+const QUICK = '--no-remedies --schedules 10'
+const WITHDRAW = `const [{ balance }] = await q('select balance from account')
+  await q('update account set balance = $1', [balance - 30])`
+
+it('passes a version check that answers 422, and notes a double delete', async () => {
+  const { hunt } = await application(
+    'create table ticket as select 1 as version; create table tag (id int)',
+    {
+      routes: {
+        'PUT /ticket': `const [{ version }] = await q('select version from ticket')
+        if ((await q('update ticket set version = $1 + 1 where version = $1 returning 1', [version])).length === 0) return [422]`,
+        'DELETE /tag': `if ((await q('select id from tag')).length === 0) return [404]
+        await q('delete from tag')`,
+      },
+      client: `await q('insert into tag values (1)'); await send('PUT /ticket'); await send('DELETE /tag')`,
+    },
+  )
+  const { code, out, all } = await hunt(QUICK)
+  expect(code, all).toBe(0)
+  expect(out).toContain('NOTE  DELETE /tag')
+})
+
+it.each([
+  [true, 0],
+  [false, 1],
+])('with a lock in another server that excludes (%s), exits with %i', async (excludes, expected) => {
+  let isHeld = false
+  const locks = createServer(({ url }, response) => {
+    const isGranted = url === '/release' || !isHeld
+    if (isGranted) isHeld = excludes && url === '/take'
+    response.writeHead(isGranted ? 200 : 423).end()
+  }).listen(0, '127.0.0.1')
+  onTestFinished(() => void locks.close())
+  await once(locks, 'listening')
+  const host = `127.0.0.1:${(locks.address() as AddressInfo).port}`
+  const { hunt } = await application(BANK, {
+    routes: {
+      'POST /withdraw': `while (!(await fetch('http://${host}/take')).ok) await new Promise((go) => setTimeout(go, 20))
+        ${WITHDRAW}
+        await fetch('http://${host}/release')`,
+    },
+    client: `await send('POST /withdraw')`,
+  })
+  const { code, all } = await hunt(`${QUICK} --allow ${host}`)
+  expect(code, all).toBe(expected)
+})
+
+it('pairs a refusal with its cause, and tells the actions of one path by their SQL', async () => {
+  const { hunt } = await application(
+    `${BANK}; create table member as select generate_series(1, 2) as id, true as admin`,
+    {
+      routes: {
+        'POST /demote': `if ((await q('select id from member where admin and id <> $1', [body.id])).length === 0) return [409]
+          await q('update member set admin = false where id = $1', [body.id])`,
+        'POST /rpc': `if (body.action < 12) return [200, await q('select count as c' + body.action + ' from poll')]
+          ${WITHDRAW}`,
+      },
+      client: `for (let action = 0; action <= 12; action += 1) await send('POST /rpc', { action })
+        for (const id of [1, 2]) await send('POST /demote', { id })`,
+    },
+  )
+  const { out, err, all } = await hunt('--no-remedies')
+  expect(err, all).toMatch(/a race of POST \/demote.*a race of POST \/rpc/s)
+  expect(out).toContain('POST /rpc: 13 recorded, 1 searched, 12 left out (no conflict suspected)')
+})
+
+it('names the writes outside any call, and does not pass without a search', async () => {
+  const { hunt } = await application(BANK, {
+    routes: { 'GET /balance': `await q('select balance from account')` },
+    client: `${WITHDRAW}; await send('GET /balance')`,
+  })
+  expect(await hunt()).toMatchObject({
+    code: 2,
+    out: expect.stringContaining('outside any known call, to account'),
+  })
+})
