@@ -60,6 +60,8 @@ interface Transaction {
   shape?: string
   /** The call during which it began. */
   readonly call: Open | undefined
+  /** True if a call has committed on its connection before. A test that rolls back its rows prevents that. */
+  readonly followsCommit: boolean
 }
 
 interface Open {
@@ -116,6 +118,7 @@ class Recorder {
   readonly #launched: { tests?: Launched; server?: Launched } = {}
   readonly #readers = new Map<string, RowReader>()
   readonly #transactions = new WeakMap<Session, Transaction>()
+  readonly #committers = new WeakSet<Session>()
   readonly #background = new Set<Transaction>()
   readonly #otherDrivers = new Set<string>()
   readonly #outsideWrites = new Set<string>()
@@ -298,7 +301,11 @@ class Recorder {
     // The Python adapter marks background work with its call stack.
     const isMarked = frames !== undefined && group.note.frames === undefined
     const call = isMarked ? undefined : (active ?? this.#all[group.note.call ?? -1])
-    const transaction = this.#transactions.get(session) ?? { call }
+    const transaction = this.#transactions.get(session) ?? {
+      call,
+      followsCommit: this.#committers.has(session),
+    }
+    if (call !== undefined && analyze(text)[0]?.kind === 'commit') this.#committers.add(session)
     this.#transactions.set(session, transaction)
     if (this.#all.length > 0 && analyze(text)[0]?.kind === 'query' && !isChatter(text, EMPTY_CATALOG))
       transaction.shape ??= shapeOf(text)
@@ -343,7 +350,8 @@ function callOf(call: Open, id: number, background: ReadonlySet<string>): Record
     ),
   ).size
   const isHeld = sent.some(
-    ({ transaction, statement }) => transaction.call !== call && mayWrite(statement.text, catalog),
+    ({ transaction, statement }) =>
+      transaction.call !== call && !transaction.followsCommit && mayWrite(statement.text, catalog),
   )
   const ends = sent.some(({ statement }) =>
     analyze(statement.text).some(({ kind }) => /^(commit|release|rollback)/.test(kind)),
