@@ -6,6 +6,7 @@ import { wakeAfter } from '../../store/orm/call-in.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Flush, Store, Transaction } from '../../store/store.ts'
 import { JoinedScope } from '../../store/transaction/joined-scope.ts'
+import { Scope } from '../../store/transaction/scope.ts'
 import { execute, query, runSteps, type Steps, wait } from '../../store/transaction/steps.ts'
 import { expectAtRelays, wakeRelays } from '../local-relays.ts'
 import { createRow } from './create-row.ts'
@@ -20,9 +21,13 @@ export interface Published {
 /** The outbox of all topics that name no broker. */
 export const DEFAULT_OUTBOX = 'default'
 
-/** The delayed messages that each transaction will insert before its COMMIT. */
-const queuedDelays = new WeakMap<Transaction, Set<OutboxRow>>()
-const cancelled = new WeakSet<OutboxRow>()
+/** A cancellation is queued like a message, so that a rollback to a savepoint discards it too. */
+type Queued = OutboxRow | { readonly cancels: OutboxRow }
+
+function withoutCancelled(items: readonly Queued[]): OutboxRow[] {
+  const cancelled = new Set(items.filter((item) => 'cancels' in item).map(({ cancels }) => cancels))
+  return items.filter((item): item is OutboxRow => !('cancels' in item) && !cancelled.has(item))
+}
 
 /** An outbox on the tables of one store. Creating it uses no I/O. `createRelay` sends its messages. */
 export class Outbox {
@@ -66,10 +71,8 @@ export class Outbox {
   /** Does the work of `publish`, also in a synchronous SQLite transaction. */
   *publishSteps(tx: Transaction, message: OutboundMessage): Steps<Published> {
     const row = createRow(this.#options, withContext(this.store, message))
-    if (!(tx instanceof JoinedScope)) {
-      tx.beforeCommit(this.#flush, row)
-      if (row.delayMs > 0) queuedDelays.set(tx, (queuedDelays.get(tx) ?? new Set<OutboxRow>()).add(row))
-    } else if (tx.store.dialect.name === 'postgres' && row.delayMs === 0 && row.lockId === undefined) {
+    if (!(tx instanceof JoinedScope)) tx.beforeCommit(this.#flush, row)
+    else if (tx.store.dialect.name === 'postgres' && row.delayMs === 0 && row.lockId === undefined) {
       yield tx.runLast(insertOne(tx.store, this.name, row))
       this.#wakeAfter(tx, [row])
       yield* wait(failpoint('outbox.publish.flushed'))
@@ -82,12 +85,9 @@ export class Outbox {
    * exactly one of them wins. Searches all outboxes, because a deploy may have changed the topic's broker.
    */
   *cancelSteps(tx: Transaction, topic: string, id: string): Steps<boolean> {
-    const queued = queuedDelays.get(tx)
-    const own = [...(queued ?? [])].filter((row) => row.id === id && row.topic === topic)
-    for (const row of own) {
-      queued?.delete(row)
-      cancelled.add(row)
-    }
+    const queued = tx instanceof Scope ? withoutCancelled(tx.queued(this.#flush)) : []
+    const own = queued.filter((row) => row.delayMs > 0 && row.id === id && row.topic === topic)
+    for (const row of own) tx.beforeCommit(this.#flush, { cancels: row })
     const deleted = yield* query(
       tx,
       sql`delete from ${this.store.table('outbox_later')} where message_id = ${id} and topic = ${topic} returning id`,
@@ -99,8 +99,8 @@ export class Outbox {
    * Inserts the queued messages before COMMIT. `beforeCommit` groups the messages by callback, so the
    * callback must always be the same function object.
    */
-  readonly #flush: Flush<OutboxRow> = async (tx, rows) => {
-    const kept = rows.filter((row) => !cancelled.has(row))
+  readonly #flush: Flush<Queued> = async (tx, items) => {
+    const kept = withoutCancelled(items)
     return kept.length === 0 ? undefined : runSteps(this.#write(tx, kept))
   };
 

@@ -3,7 +3,7 @@ import type { ClientOwner } from '../engine/borrowed-client.ts'
 import { BorrowedClient, borrowedClients } from '../engine/borrowed-client.ts'
 import type { Deadline } from '../engine/deadline.ts'
 import type { Membership, Session } from '../engine/engine.ts'
-import type { BegunTransaction, Store } from '../store.ts'
+import type { BegunTransaction, Flush, Store } from '../store.ts'
 import { Scope } from './scope.ts'
 
 /** The `tx` of a transaction that Holdfast began. Each nested transaction has its own instance. */
@@ -14,6 +14,7 @@ export class OwnScope extends Scope implements ClientOwner {
   readonly #session: Session
   readonly #deadline: Deadline
   readonly #depth: number
+  #outer: OwnScope | undefined
   #inner: OwnScope | undefined
   #client: object | undefined
   #pinging: Promise<unknown> | undefined
@@ -97,6 +98,10 @@ export class OwnScope extends Scope implements ClientOwner {
     return this.hasEnded ? undefined : this.#session.verify?.(mustCommit)
   }
 
+  override queued<Item>(flush: Flush<Item>): readonly Item[] {
+    return [...(this.#outer?.queued(flush) ?? []), ...super.queued(flush)]
+  }
+
   override get busy(): boolean {
     return super.busy || (this.#inner?.busy ?? false)
   }
@@ -112,6 +117,7 @@ export class OwnScope extends Scope implements ClientOwner {
     const savepoint = `holdfast_${this.#depth + 1}`
     const inner = new OwnScope(this.store, this.#session, this.attempt, this.#deadline, this.#depth + 1)
     this.#inner = inner
+    inner.#outer = this
     try {
       await this.#run(`savepoint ${savepoint}`)
       let result: T

@@ -108,6 +108,11 @@ export abstract class Scope implements TransactionBase {
     else items.push(item)
   }
 
+  /** Returns the items that `beforeCommit` has queued for `flush`. */
+  queued<Item>(flush: Flush<Item>): readonly Item[] {
+    return (this.#flushes?.get(flush as Flush<unknown>) ?? []) as Item[]
+  }
+
   /**
    * Waits for statements that were not awaited, then runs the `beforeCommit` functions until none is left.
    * Returns the last statement without running it, so that the caller can send it together with COMMIT.

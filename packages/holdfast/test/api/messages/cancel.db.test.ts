@@ -33,6 +33,23 @@ describe.each(storeKinds)('topic.cancel on %s', (kind) => {
     expect(seen.sort()).toEqual(['b', 'new a'])
     expect(await cancel('b')).toBe(false)
   })
+
+  it('follows the savepoints of the transaction that has published the event', async () => {
+    await using fresh = await freshHoldfast(kind)
+    const { hf } = fresh
+    const topic = hf.topic('reminders', definition)
+    await hf.transaction(async (tx) => {
+      const publish = (to: typeof tx, id: string) => topic.publish(to, 'due', id, { id, delayMs: 600_000 })
+      for (const id of ['outer', 'kept']) await publish(tx, id)
+      await tx.transaction((inner) => publish(inner, 'inner'))
+      expect(await topic.cancel(tx, 'inner')).toBe(true)
+      expect(await tx.transaction((inner) => topic.cancel(inner, 'outer'))).toBe(true)
+      const undone = tx.transaction(async (inner) => Promise.reject(await topic.cancel(inner, 'kept')))
+      await expect(undone).rejects.toBe(true)
+    })
+    for (const id of ['inner', 'outer', 'kept'])
+      expect(await hf.transaction((tx) => topic.cancel(tx, id))).toBe(id === 'kept')
+  })
 })
 
 it("is too late in a library's transaction while a worker moves the event", async () => {
