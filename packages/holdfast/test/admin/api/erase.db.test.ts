@@ -1,6 +1,7 @@
 import { defineSagaReplies, replyToSaga, sagaHandler, silentLog } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'
 import { idempotent } from 'holdfast/http'
+import { advance } from 'holdfast/testing'
 import * as v from 'valibot'
 import { describe, expect, it, vi } from 'vitest'
 import { type FreshHoldfast, freshHoldfast } from '../../../../../test/support/fresh-holdfast.ts'
@@ -127,6 +128,24 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
     await place(ADA, 'another key')
     await worker.drain()
     expect([mail.mock.calls.length, await columnsWith(bank, ADA)]).toEqual([2, []])
+  })
+
+  it('finds a job by its debounce key after retries', async () => {
+    await using db = await freshHoldfast(kind, { log: silentLog })
+    const { hf } = db
+    const admin = createAdmin(hf)
+    const job = hf.saga('job', (s, person: Person) => s.step('send', () => fail(person), { retry }), {
+      debounce: { key: ({ id }) => id, periodMs: 1 },
+    })
+    const worker = hf.worker([job])
+    const ids = [(await job.start(hf, ADA)).id]
+    await advance(worker, 1_000)
+    for (let i = 0; i < 2; i++) {
+      expect(await admin.run({ action: 'sagas.retry', filter: { ids } }, ANN)).toMatchObject({ ids })
+      await worker.drain()
+    }
+    await admin.run({ action: 'data.erase', filter: ALL }, ANN)
+    expect(await columnsWith(db, ADA)).toEqual([])
   })
 
   it('names unfinished work, which then finishes with its data', async () => {

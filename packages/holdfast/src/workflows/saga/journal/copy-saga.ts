@@ -126,14 +126,15 @@ export async function findSagaRow(tx: Transaction, id: string): Promise<Found | 
       Record<'reason' | 'input_hash' | 'saga_key', string | null> &
       Record<'ended_at_ms' | 'cause' | 'retention_ms' | 'is_erased', unknown>
   >(
-    sql`select ${SAGA_COLUMNS}, reason, input_hash, ended_at_ms, cause, retention_ms, saga_key, is_erased from ${table('saga')} where id = ${id}${dialect.forUpdate()}`,
+    sql`select ${SAGA_COLUMNS}, reason, input_hash, ended_at_ms, cause, retention_ms, is_erased,
+      coalesce(saga_key, debounce_key) as saga_key from ${table('saga')} where id = ${id}${dialect.forUpdate()}`,
   )
   if (row === undefined) return undefined
   return {
     ...toSagaRow(row),
     reason: row.reason,
     retentionMs: Number(row.retention_ms),
-    key: row.saga_key,
+    key: row.saga_key, // a copy is not debounced, but an erasure must still find it
     isErased: Number(row.is_erased) === 1,
     inputHash: row.input_hash,
     hasEnded: row.ended_at_ms !== null,
