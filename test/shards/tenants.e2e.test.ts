@@ -3,6 +3,7 @@ import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { jetstream } from '@nats-io/jetstream'
 import { connect, headers } from '@nats-io/transport-node'
 import {
+  databaseBroker,
   defineSagaReplies,
   type HoldfastOptions,
   holdfast,
@@ -145,6 +146,28 @@ describeWith(await natsServer(), 'stores that share a broker', (url) => {
     )
     expect((await createAdmin(hf).deadLetters())?.items).toMatchObject([{ key: 'x1' }])
   })
+})
+
+it('lets stores publish to a shared queue under one source, without fencing each other', async () => {
+  const queue = (await databases('sqlite'))[0]()
+  const warnings: string[] = []
+  const [a, b] = await databases('sqlite', {
+    broker: () => databaseBroker(queue, { source: 'shop' }),
+    log: { ...silentLog, warn: (text) => void warnings.push(text) },
+  })
+  const handled: string[] = []
+  const shards = closed(
+    createShards({ stores: { a: a(), b: b() }, ...byPrefix }, (hf) => {
+      const topic = hf.topic('orders', { events: { placed: v.string() }, key: () => 'same' })
+      return { topic, work: [topic.consumer('mail', { placed: (_, name) => void handled.push(name) })] }
+    }),
+  )
+  await shards.worker().start()
+  for (const { hf, topic, name } of await shards.all()) {
+    await hf.transaction((tx) => topic.publish(tx, 'placed', name))
+    await until(() => handled.includes(name))
+  }
+  expect(warnings.filter((text) => text.includes('newer epochs'))).toEqual([])
 })
 
 it('shows all stores in the metrics and the studio, also if one is down', async () => {

@@ -132,10 +132,14 @@ async function brokerFor(set: StoreSet, member: Member, broker: Broker): Promise
       for (const name of set.members.keys())
         await broker.prepareGroup?.({ ...options, group: `${options.group}.${name}` })
     },
-    publish: (batch, options) =>
+    // Each store counts its own epochs, so the relays of two stores must not share a fence.
+    publish: (batch, { signal, publisher }) =>
       broker.publish(
         batch.map((message) => from(own, message)),
-        options,
+        {
+          signal,
+          ...(publisher && { publisher: { ...publisher, scope: `${publisher.scope}/${member.name}` } }),
+        },
       ),
     subscribe(options, deliver) {
       // A renamed consumer subscribes under its first name, so the group cannot identify the definition.
