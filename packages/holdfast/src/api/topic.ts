@@ -185,7 +185,7 @@ export interface Topic<Tx, E extends Events> extends CommandTopic<E> {
   cancel(tx: Tx, id: string): Promise<boolean>
   /**
    * Defines a consumer for the list of `hf.worker`. Everything that a handler writes through `tx` takes
-   * effect once per event and `name`. Keep the name stable: a renamed consumer handles all retained events
+   * effect once per event and `name`. Without `holdfast consumers rename`, a new name handles all retained events
    * again.
    *
    * A declared type without a handler is skipped. An undeclared type is retried, so that an old worker does
