@@ -145,9 +145,12 @@ function groupPairs(
 
 /** Groups the pairs without a verdict by reason. Incompatible rows matter only if no pair was searched. */
 export function reasonsOf(report: HuntReport): PairGroup[] {
-  return groupPairs(report, (one) =>
-    one.kind === 'unknown' || (one.kind === 'apart' && isAllApart(report)) ? [one.reason] : [],
-  )
+  return groupPairs(report, (result) => {
+    if (result.kind === 'apart') return isAllApart(report) ? [result.reason] : []
+    return [
+      ...new Set((result.variants ?? [result]).flatMap((one) => (one.kind === 'unknown' ? one.reason : []))),
+    ]
+  })
 }
 
 /** Groups the observations that are not findings, such as a setting that stays in the pool. */
