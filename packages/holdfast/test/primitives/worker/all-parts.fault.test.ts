@@ -1,6 +1,8 @@
 /** Checks that all background parts react to database failures in the same way. */
 
+import { holdfast } from 'holdfast'
 import pg from 'pg'
+import * as v from 'valibot'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { keepLeases } from '../../../../../test/contracts/base/keepers.ts'
 import type { Contents } from '../../../../../test/support/database-sources.ts'
@@ -73,7 +75,7 @@ describe.each(Object.entries(PARTS))('the %s', (_name, create) => {
     const part = start()
     await until(() => part.health().lastError)
     expect(part.health()).toMatchObject({ state: 'starting', lastSuccess: undefined })
-    expect(lines).toEqual([expect.stringMatching(/^warn: could not .*PostgreSQL/)])
+    expectWarnings(lines, /^warn: could not .*PostgreSQL/)
     proxy.heal()
     await part.ready
     expect(part.health().state).toBe('working')
@@ -89,7 +91,7 @@ describe.each(Object.entries(PARTS))('the %s', (_name, create) => {
     const { start, store, lines } = await open(create, 'empty')
     const part = start()
     await until(() => part.health().lastError)
-    expect(lines).toEqual([expect.stringMatching(/^warn: could not .*holdfast migrate/)])
+    expectWarnings(lines, /^warn: could not .*holdfast migrate/)
     await migrate(store, migrations)
     await part.ready
 
@@ -125,6 +127,34 @@ describe.each(Object.entries(PARTS))('the %s', (_name, create) => {
     ])
   })
 })
+
+/** Each activity of a part warns once. A worker starts no part before it has reached the tables: see below. */
+function expectWarnings(lines: readonly string[], pattern: RegExp): void {
+  const warnings = lines.filter((line) => !line.startsWith('info'))
+  expect(warnings).not.toEqual([])
+  expect(warnings).toEqual([...new Set(warnings)].map(() => expect.stringMatching(pattern)))
+}
+
+it.each(['PostgreSQL', 'holdfast migrate'])(
+  'logs one line for a whole worker that waits for %s',
+  async (cause) => {
+    await using database = await freshDatabase()
+    const lines: string[] = []
+    const write = (message: string, { err }: { err?: Error }) =>
+      void lines.push(`${message}: ${err?.message}`)
+    const url = cause === 'PostgreSQL' ? 'postgres://app@127.0.0.1:1/down' : database.url
+    const hf = holdfast(url, { log: { info: write, warn: write, error: write } })
+    onTestFinished(hf.close)
+    const consumer = hf
+      .topic('t', { events: { sent: v.string() }, key: String })
+      .consumer('g', { sent: nothing })
+    const worker = hf.worker([consumer, hf.saga('s', nothing)])
+    void worker.start()
+    await until(() => worker.health().lastError)
+    expect(Object.keys(worker.health().parts)).toEqual(['worker'])
+    expect(lines).toEqual([expect.stringMatching(new RegExp(`^could not .*${cause}`))])
+  },
+)
 
 it('ends a relay and a consumer whose broker is closed', async () => {
   const { store } = await open(PARTS.relay as Create)
