@@ -213,7 +213,7 @@ describe.each(storeKinds)('sagas in a deploy on %s', (kind) => {
     const worker = hf.worker([bulk, checkout])
     await worker.start()
     await Promise.all(Array.from({ length: 10_000 }, () => bulk.start(hf, undefined)))
-    await until(() => begun >= 99)
+    await until(() => begun >= 100)
     expect(
       await openShop(url)
         .hf.saga('checkout', async () => '')

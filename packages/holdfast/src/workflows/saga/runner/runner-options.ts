@@ -7,8 +7,8 @@ import type { Recurring } from './recurring.ts'
 /** The option `sagas` of `hf.worker`. */
 export interface SagaRunnerOptions {
   /**
-   * The maximum number of sagas that run concurrently (default 100). Waiting sagas do not count, and the run of
-   * a schedule may exceed it. One slot stays free for each kind of saga that has none, up to a tenth of all.
+   * The maximum number of sagas that run concurrently. Waiting sagas do not count, and the run of a schedule may
+   * exceed it. One slot stays free for each idle kind of saga, up to a tenth. Default: 100, plus these free slots.
    */
   readonly concurrency?: number | undefined
   /**
@@ -33,7 +33,7 @@ export interface SagaRunnerOptions {
 }
 
 export const SagaRunnerSchema = v.object({
-  concurrency: v.optional(count(1, 100_000), 100),
+  concurrency: v.optional(count(1, 100_000)),
   pollIntervalMs: v.optional(durationMs(), 200),
   ttlMs: v.optional(durationMs({ min: 50 })),
   parkDelayMs: v.optional(durationMs({ min: 0 }), 500),

@@ -29,6 +29,7 @@ import { Schedules } from './recurring.ts'
 import { release } from './release.ts'
 import type { ResolvedRunner } from './runner-options.ts'
 import { SagasInMemory } from './sagas-in-memory.ts'
+import { defaultSlots } from './slot-shares.ts'
 
 export interface SagaRunnerStats extends JournalStats {
   /** The number of partitions that the runner holds. */
@@ -78,7 +79,9 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
     this.#store = store
     this.#options = options
     this.#known = new Map(options.sagas.map((saga) => [saga.name, saga]))
-    this.#runs = new SagasInMemory(options.concurrency, [...this.#known.keys()])
+    this.#runs = new SagasInMemory(options.concurrency ?? defaultSlots(this.#known.size), [
+      ...this.#known.keys(),
+    ])
     this.#journal = new Journal(store, (guard) => this.#working?.partitions.holds(guard) === true, {
       maxInFlight: store.dialect.singleWriter ? 1 : 2,
       maxBatch: 500,

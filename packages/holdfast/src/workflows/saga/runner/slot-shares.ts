@@ -61,4 +61,9 @@ export class SlotShares {
   }
 }
 
+/** Lets one kind run 100 sagas while the others are idle. A tenth of 111 slots is 11. */
+export function defaultSlots(kinds: number): number {
+  return 100 + Math.min(kinds - 1, 11)
+}
+
 const IDLE = { active: 0, turn: 0 }
