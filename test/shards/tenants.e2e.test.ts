@@ -139,10 +139,13 @@ describeWith(await natsServer(), 'stores that share a broker', (url) => {
     const { hf, topic, ask } = await shards.of('a')
     for (const to of ['a1', 'b1', 'x1']) await hf.transaction((tx) => topic.publish(tx, 'sent', to))
     await foreign.transaction((tx) => foreign.topic(name, definition).publish(tx, 'sent', 'b2'))
+    // Tenants number their own orders, so two stores can use the same id.
+    for (const one of await shards.all())
+      await one.hf.transaction((tx) => one.topic.publish(tx, 'sent', `a-of-${one.name}`, { id: 'first' }))
     expect(await ask.run('b1')).toBe('b')
-    await until(async () => handled.length >= 7 && (await worker.drain()))
+    await until(async () => handled.length >= 11 && (await worker.drain()))
     expect(handled.sort().join()).toBe(
-      'credit a1 in a,credit b1 in b,credit b2 in b,debit a1 in a,debit b1 in a,debit b2 in b,debit x1 in a',
+      'credit a-of-a in a,credit a-of-b in a,credit a1 in a,credit b1 in b,credit b2 in b,debit a-of-a in a,debit a-of-b in b,debit a1 in a,debit b1 in a,debit b2 in b,debit x1 in a',
     )
     expect((await createAdmin(hf).deadLetters())?.items).toMatchObject([{ key: 'x1' }])
   })
@@ -168,6 +171,13 @@ it('lets stores publish to a shared queue under one source, without fencing each
     await until(() => handled.includes(name))
   }
   expect(warnings.filter((text) => text.includes('newer epochs'))).toEqual([])
+})
+
+it('refuses a new key inside a transaction on SQLite, instead of waiting for that transaction', async () => {
+  const [a] = await databases('sqlite')
+  const shards = createShards({ stores: { a: a() }, ...byPrefix }, nothing)
+  const { hf } = await shards.of('a1')
+  await expect(hf.once({ key: 'k' }, () => shards.of('a2'))).rejects.toThrow('a transaction is already open')
 })
 
 it('shows all stores in the metrics and the studio, also if one is down', async () => {

@@ -32,7 +32,7 @@ export interface Shards<Tx, Defined> {
    * Returns the store of a key, such as a tenant or a customer. A number counts as its decimal text.
    *
    * The first call for a key records its store for good. A process reads that record once. Call it before you
-   * open a transaction: on SQLite, the record would wait for that transaction.
+   * open a transaction: on SQLite, a new key is refused inside one.
    *
    * @throws SHARD_MISMATCH if the stores have recorded another store for the key
    * @throws CONFIG_INVALID if `storeOf` names no store of this process

@@ -11,7 +11,9 @@
  *
  * This detects mistakes, and is no consensus. It can miss one if both stores of a fact are unreachable.
  */
+
 import { orAbort } from '../../core/time/abort.ts'
+import { refuseNesting } from '../../store/orm/application-tx.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 
@@ -32,6 +34,7 @@ export class Directory {
   async agree(own: Store, subject: string, proposed: string): Promise<string> {
     const known = await readFact(own, subject)
     if (known !== undefined) return known
+    for (const store of this.#stores()) if (store.dialect.singleWriter) refuseNesting('shards.of', store)
     let value = (await this.find(subject, own)) ?? proposed
     const stores = this.#stores()
     for (const store of stores) {

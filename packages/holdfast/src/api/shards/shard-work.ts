@@ -11,6 +11,7 @@ import { type DefinedConsumer, type DefinedWork, WORK, type WorkDefinition } fro
 import type { Member, StoreSet } from './store-set.ts'
 
 const ORIGIN = 'holdfast-store'
+const UUID = /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/
 
 /**
  * Runs a schedule in every store, instead of only in the home store. For a consumer, every store handles every
@@ -114,6 +115,8 @@ function forOwnEvents(
 async function brokerFor(set: StoreSet, member: Member, broker: Broker): Promise<Broker> {
   const system = `${await set.verify(member)}/`
   const own = system + member.name
+  // Brokers and inboxes drop a repeated id, but each store may have its own `order-1`.
+  const prefix = `${member.name}/`
   const renamed = <T extends { group: string }>(options: T): T => ({
     ...options,
     group: `${options.group}.${member.name}`,
@@ -135,7 +138,9 @@ async function brokerFor(set: StoreSet, member: Member, broker: Broker): Promise
     // Each store counts its own epochs, so the relays of two stores must not share a fence.
     publish: (batch, { signal, publisher }) =>
       broker.publish(
-        batch.map((message) => from(own, message)),
+        batch.map((message) =>
+          from(own, UUID.test(message.id) ? message : { ...message, id: prefix + message.id }),
+        ),
         {
           signal,
           ...(publisher && { publisher: { ...publisher, scope: `${publisher.scope}/${member.name}` } }),
@@ -151,8 +156,9 @@ async function brokerFor(set: StoreSet, member: Member, broker: Broker): Promise
         // This saves the transaction in which the handler would skip the event.
         if (wantsOnlyOwn && origin !== own && origin.startsWith(system)) return delivery.ack()
         const { message, redelivered } = delivery
+        const id = message.id.slice(origin === own && message.id.startsWith(prefix) ? prefix.length : 0)
         deliver({
-          message: from(origin, message),
+          message: from(origin, { ...message, id }),
           redelivered,
           ack: () => delivery.ack(),
           release: () => delivery.release(),
