@@ -66,9 +66,11 @@ const ONLY_IN_FULL_RUN = [
   // The long searches of the tools. The tests of their verdicts stay.
   '**/cli/hunt/{command,proxy,spellings}.e2e.test.ts',
   '**/race/{own-code,variants,withdraw,isolation,remedy/remedies,search/replay}.e2e.test.ts',
+  '**/cli/{hunt/half-done,race/exit-codes,race/temporary-database}.e2e.test.ts',
   '**/race/sandbox/{async-work,http}.e2e.test.ts',
   // Further examples, and the cleanup after an interrupted test run.
   'test/demo/{saga,two-phase,replicas}-flow.e2e.test.ts',
+  'test/demo/demo.e2e.test.ts', // the step `demo` runs the same program
   'test/examples/bank.e2e.test.ts',
   'test/interrupted/interrupted.fault.test.ts',
   // Without these files, Kafka, Python and the studio run in their short form.

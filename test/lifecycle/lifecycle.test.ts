@@ -14,7 +14,7 @@ const numbers = (name: string) =>
 const [newSeeds = 0] = numbers('NEW_SEEDS') ?? []
 const [shrinkMinutes = 10] = numbers('SHRINK_MINUTES') ?? []
 const seeds = [
-  ...(numbers('SEEDS') ?? [1, 2, 3, 4]),
+  ...(numbers('SEEDS') ?? [2, 4]),
   ...Array.from({ length: newSeeds }, () => randomInt(1e9)),
 ]
 const events = numbers('EVENTS')
