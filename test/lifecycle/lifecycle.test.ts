@@ -13,10 +13,7 @@ const numbers = (name: string) =>
   process.env[`HOLDFAST_LIFECYCLE_${name}`]?.split(',').filter(Boolean).map(Number)
 const [newSeeds = 0] = numbers('NEW_SEEDS') ?? []
 const [shrinkMinutes = 10] = numbers('SHRINK_MINUTES') ?? []
-const seeds = [
-  ...(numbers('SEEDS') ?? [2, 4]),
-  ...Array.from({ length: newSeeds }, () => randomInt(1e9)),
-]
+const seeds = [...(numbers('SEEDS') ?? [2, 4]), ...Array.from({ length: newSeeds }, () => randomInt(1e9))]
 const events = numbers('EVENTS')
 
 it('knows every action of createAdmin', async () => {
