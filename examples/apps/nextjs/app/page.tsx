@@ -1,5 +1,6 @@
 import { refresh } from 'next/cache'
 import { connection } from 'next/server'
+import { Suspense } from 'react'
 import { checkout, hf } from '@/lib/shop'
 
 async function order(form: FormData) {
@@ -11,7 +12,15 @@ async function order(form: FormData) {
   refresh() // the next order needs a new key
 }
 
-export default async function Page() {
+export default function Page() {
+  return (
+    <Suspense>
+      <OrderForm />
+    </Suspense>
+  )
+}
+
+async function OrderForm() {
   await connection() // each visitor needs a key of their own
   return (
     <form action={order}>
