@@ -51,7 +51,7 @@ const ONLY_IN_FULL_RUN = [
   // Clusters and sick servers. The default path needs none of these servers.
   '**/concurrency/lock/{clusters,sick-nodes,redis-failover,redis-servers}.fault.test.ts',
   '**/messaging/broker/{servers-go-back,nats,nats-loses-end,rabbitmq}.fault.test.ts',
-  '**/workflows/two-phase/killed-and-down.fault.test.ts',
+  '**/workflows/two-phase/{failover,killed-and-down}.fault.test.ts',
   '**/cli/locks-engines.e2e.test.ts',
   // A migration of a million rows.
   '**/store/migrations/under-load.fault.test.ts',
