@@ -55,8 +55,12 @@ async function openPostgresStores(): Promise<TwoStores> {
   return { stores, url: database.url }
 }
 
-const deleteRow = (store: Store, name: string) =>
-  store.execute(sql`delete from ${store.table('lock')} where name = ${name}`)
+/** A new row takes its token from the clock. Like a real restore, this lasts until the clock has moved on. */
+async function deleteRow(store: Store, name: string): Promise<void> {
+  await store.execute(sql`delete from ${store.table('lock')} where name = ${name}`)
+  const deletedAtMs = Date.now()
+  await expect.poll(() => Date.now()).toBeGreaterThan(deletedAtMs + 1)
+}
 
 describeLockContract(
   kit,
