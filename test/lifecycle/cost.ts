@@ -1,6 +1,8 @@
 /** Counts the pages that each statement reads for a few requests and a cleanup, on tables of the same size. */
+
 import * as v from 'valibot'
-import { DAY_MS } from './plan.ts'
+import { until } from '../support/wait.ts'
+import { DAY_MS, HOUR_MS } from './plan.ts'
 import type { Production } from './production.ts'
 
 const ROWS = 1_000
@@ -11,35 +13,74 @@ const FEW_PAGES = 30
 
 export type Cost = Map<string, { pages: number; calls: number }>
 
-/** The workers must be stopped. Afterwards the rows have expired and were deleted, so the tables turn over. */
-export async function measureCost({ shop: { hf }, database, application }: Production): Promise<Cost> {
+function importer({ shop: { hf } }: Production) {
   const topic = hf.topic('imports', {
     events: { read: v.tuple([v.string(), v.string()]) },
     key: ([key]) => key,
   })
   const job = hf.saga('import', async (s, text: string) => void (await s.step('store', () => text)))
-  const worker = hf.worker([job, topic.batchConsumer('index', () => {})])
-  const drain = () => worker.drain({ timeoutMs: 120_000 })
-  const request = (key = crypto.randomUUID()) =>
+  let handled = 0
+  const worker = hf.worker([
+    job,
+    topic.batchConsumer('index', (_tx, events) => {
+      handled += events.length
+    }),
+  ])
+  const request = (key: string = crypto.randomUUID()) =>
     hf.once({ key }, async (tx) => {
       await topic.publish(tx, 'read', [key, PADDING])
-      await job.start(tx, PADDING)
+      await job.start(tx, PADDING, { id: key })
       return PADDING
     })
-  await drain()
-  for (let i = 0; i < ROWS; i++) await request()
-  await drain()
-  await database.query('vacuum analyze')
+  /** Sends requests to the running worker, and waits until their work has ended. */
+  async function serve(count: number): Promise<void> {
+    const [keys, target] = [Array.from({ length: count }, () => crypto.randomUUID()), handled + count]
+    for (const key of keys) await request(key)
+    for (const key of keys) await job.get(key).result()
+    await until(() => handled >= target, { what: 'the imports' })
+  }
+  return { worker, request, serve, drain: () => worker.drain({ timeoutMs: 120_000 }) }
+}
+
+async function costOf({ database }: Production, work: () => Promise<unknown>): Promise<Cost> {
   await database.query('select pg_stat_statements_reset()')
-  for (let i = 0; i < 3; i++) await request().then(drain)
+  for (let i = 0; i < 3; i++) await work()
   const rows = await database.query<{ query: string; pages: number; calls: number }>(
     `select query, sum(shared_blks_hit + shared_blks_read)::int as pages, sum(calls)::int as calls
       from pg_stat_statements where query like '%holdfast%' group by query`,
   )
+  return new Map(rows.map((row) => [row.query, row]))
+}
+
+/** The workers must be stopped. Afterwards the rows have expired and were deleted, so the tables turn over. */
+export async function measureCost(production: Production): Promise<Cost> {
+  const { database, application } = production
+  const { request, drain } = importer(production)
+  await drain()
+  for (let i = 0; i < ROWS; i++) await request()
+  await drain()
+  await database.query('vacuum analyze')
+  const cost = await costOf(production, () => request().then(drain))
   database.jump(Math.max(application.retentionMs.shop, 30 * DAY_MS) + 2 * DAY_MS)
   await request().then(drain).then(drain)
   await database.query('vacuum analyze')
-  return new Map(rows.map((row) => [row.query, row]))
+  return cost
+}
+
+/** Compares the first requests during a backup with later ones, whose predecessors cannot be vacuumed. */
+export async function checkCostUnderSnapshot(production: Production): Promise<void> {
+  const { database } = production
+  const { worker, serve } = importer(production)
+  const backup = await database.connect()
+  await backup.query('begin isolation level repeatable read; select from effect limit 1')
+  database.jump(HOUR_MS)
+  await worker.start()
+  await serve(10)
+  const first = await costOf(production, () => serve(10))
+  await serve(ROWS)
+  await database.query('vacuum analyze')
+  compareCost(production, first, await costOf(production, () => serve(10)))
+  await Promise.all([worker.stop(), backup.end()])
 }
 
 /** The number of polls depends on timing, so a statement must have grown both in total and per call. */

@@ -1,4 +1,5 @@
 /** A PostgreSQL server whose clock can jump. libfaketime shifts it, so all processes see the same time. */
+
 import { execFile } from 'node:child_process'
 import { chmodSync, existsSync, readdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -6,6 +7,7 @@ import { promisify } from 'node:util'
 import pg from 'pg'
 import { tempFolder } from '../support/files.ts'
 import { debianPostgres, type PostgresServer, startPostgres } from '../support/postgres-server.ts'
+import { until } from '../support/wait.ts'
 
 const run = (program: string, args: string[]) => promisify(execFile)(join(debianPostgres(), program), args)
 
@@ -52,6 +54,19 @@ export class Database {
     await this.#server?.stop()
     await this.start()
     await run('psql', ['--quiet', '--set', 'ON_ERROR_STOP=1', '--file', dump, this.url])
+  }
+
+  /** Does what a later release may do while this one runs: each table gets a column, and the version rises. */
+  async upgradeTables(): Promise<void> {
+    const changes = await this.query<{ text: string }>(
+      `select format('alter table holdfast.%I add column added_after_%s text', tablename, version) as text
+        from pg_tables, holdfast.holdfast_schema where schemaname = 'holdfast'`,
+    )
+    const client = await this.connect()
+    await client.query("set lock_timeout = '500ms'")
+    for (const { text } of changes) await until(() => client.query(text), { what: text })
+    await client.query('update holdfast.holdfast_schema set version = version + 1')
+    await client.end()
   }
 
   async connect(): Promise<pg.Client> {

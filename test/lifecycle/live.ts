@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { inspect } from 'node:util'
 import { query, STEP_RETENTION_MS } from './application.ts'
 import { audit, type Outcome } from './audit.ts'
-import { compareCost, measureCost } from './cost.ts'
+import { checkCostUnderSnapshot, compareCost, measureCost } from './cost.ts'
 import { placeOrder, sendSignals, serveCustomers } from './customers.ts'
 import { type Dice, diceOf } from './dice.ts'
 import { had, isActive, type Violation } from './ledger.ts'
@@ -60,7 +60,9 @@ class Year {
     if (ledger.violations.length === 0) await this.#clearFailures()
     await production.tell('stop')
     if (ledger.violations.length === 0) await this.#outliveRetention()
-    if (firstCost) compareCost(production, firstCost, await measureCost(production))
+    if (!firstCost) return
+    compareCost(production, firstCost, await measureCost(production))
+    await checkCostUnderSnapshot(production)
   }
 
   async #happen(event: TimelineEvent, dice: Dice, customers: () => Promise<void>): Promise<unknown> {
@@ -111,7 +113,8 @@ class Year {
       case 'move':
         return this.#move(event.withSequences, customers)
       case 'migrate': {
-        const [{ code, output }] = await Promise.all([production.command('migrate'), customers()])
+        const migrated = database.upgradeTables().then(() => production.command('migrate'))
+        const [{ code, output }] = await Promise.all([migrated, customers()])
         return code === 0 || ledger.report('calls and processes do not fail', 'migrate', output)
       }
     }
