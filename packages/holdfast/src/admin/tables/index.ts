@@ -4,6 +4,7 @@ import { lockTables } from '../../concurrency/lock/store/tables.ts'
 import { idTables } from '../../id/tables.ts'
 import { deadLetterTables } from '../../messaging/dead-letters/tables.ts'
 import { inboxTables } from '../../messaging/inbox/tables.ts'
+import { outboxNumbers } from '../../messaging/outbox/numbers.ts'
 import { outboxTables } from '../../messaging/outbox/tables.ts'
 import { queueTables } from '../../messaging/queue/tables.ts'
 import { fenceTables } from '../../primitives/fence/tables.ts'
@@ -22,6 +23,7 @@ const FIRST_TABLES = [
   idempotencyTables,
   fenceTables,
   outboxTables,
+  outboxNumbers,
   deadLetterTables,
   inboxTables,
   queueTables,

@@ -24,7 +24,7 @@ export async function judgeSequences(store: Store): Promise<DoctorFinding[]> {
       findings.push(
         problem(
           'sequences',
-          `${store.tableName(name)} is behind its table, so new events can fail or overtake waiting ones`,
+          `${store.tableName(name)} is behind its table; Holdfast corrects that only at the first publish after the server has started`,
           `run as its owner: select setval(${literal(nameOf(name))}, ${row.highest});`,
         ),
       )

@@ -24,8 +24,8 @@ export const OUTBOX_PARTITIONS = 16
  * `outbox` has only one index, because each further index would slow down every publish. On
  * PostgreSQL, the key includes the partition, so that concurrent inserts go to different index pages. SQLite
  * has only one writer, so the name and the row id are enough.
- * AUTOINCREMENT keeps SQLite from reusing the sequence number
- * of a deleted row, because a parked message may still have that number.
+ * AUTOINCREMENT keeps SQLite from reusing the sequence number of a deleted row, because a parked message may
+ * still have that number. On PostgreSQL, the numbers come from numbers.ts.
  */
 export const outboxTables: Ddl = ({ table, index }, { dialect, bigint }) => [
   OUTBOX[dialect](table('outbox')),
@@ -63,7 +63,7 @@ ${MESSAGE},
 ]
 
 const SERIAL_KEY = {
-  postgres: 'bigint generated always as identity primary key',
+  postgres: 'bigint primary key',
   sqlite: 'integer primary key autoincrement',
 }
 
@@ -88,7 +88,7 @@ const OUTBOX = {
   name text not null,
   partition_no integer not null,
   has_random_id smallint not null default 0,
-  sequence bigint generated always as identity,
+  sequence bigint not null,
   published_at_ms bigint not null default ${NOW.postgres},
 ${MESSAGE},
   primary key (name, partition_no, sequence)

@@ -75,8 +75,7 @@ export async function prepareGroups(broker: Broker, groups: readonly TopicGroup[
 
 /** Makes the queue in the database the route again. Messages that are still on the broker stay there. */
 export async function resetRoute(store: Store): Promise<void> {
-  const { table, dialect } = store
-  const overriding = sql.raw(dialect.name === 'postgres' ? ' overriding system value' : '')
+  const { table } = store
   await store.transaction(
     async (tx) => {
       await dropFloors(tx)
@@ -85,7 +84,7 @@ export async function resetRoute(store: Store): Promise<void> {
       await tx.execute(sql`update ${table('outbox')} set has_random_id = 0`)
       // The queue accepts what the broker has refused. The old sequence numbers keep the order.
       await tx.execute(
-        sql`insert into ${table('outbox')} (sequence, ${MOVED_COLUMNS})${overriding} select sequence, ${MOVED_COLUMNS} from ${table('outbox_parked')}`,
+        sql`insert into ${table('outbox')} (sequence, ${MOVED_COLUMNS}) select sequence, ${MOVED_COLUMNS} from ${table('outbox_parked')}`,
       )
       await tx.execute(sql`delete from ${table('outbox_parked')}`)
       await tx.execute(sql`delete from ${table('outbox_key_queue')}`)

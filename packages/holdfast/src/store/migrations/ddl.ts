@@ -11,6 +11,8 @@ export interface MigrationNames {
   nameOf(name: string): string
   /** Returns the quoted index name without a schema. PostgreSQL always uses the schema of the table. */
   index(name: string): string
+  /** False if the names have no schema, and so depend on the search path. */
+  readonly isQualified: boolean
 }
 
 /** The parts of CREATE TABLE that differ between databases. */
@@ -37,9 +39,14 @@ const SYNTAX: Readonly<Record<TableSyntax['dialect'], TableSyntax>> = {
   },
 }
 
-export function namesOf({ dialect, table, tableName }: Store): MigrationNames {
+export function namesOf({ dialect, table, tableName, schema }: Store): MigrationNames {
   const nameOf = (name: string): string => compileSql(table(name), dialect).text
-  return { table: nameOf, nameOf, index: (name) => dialect.quoteName(tableName(name)) }
+  return {
+    table: nameOf,
+    nameOf,
+    index: (name) => dialect.quoteName(tableName(name)),
+    isQualified: schema !== undefined,
+  }
 }
 
 export function buildDdl(store: Store, ddl: Ddl, names = namesOf(store)): readonly string[] {

@@ -55,7 +55,7 @@ describe.each(['queue', 'broker'])('through the %s', (route) => {
     await query(`select setval('${OUTBOX}_sequence_seq', 1)`)
     await arrive(await publish(5))
     await reach(6)
-    await query(`alter table ${OUTBOX} alter sequence restart`)
+    await query(`alter sequence ${OUTBOX}_sequence_seq restart`)
     await arrive(await publish(30))
   })
 

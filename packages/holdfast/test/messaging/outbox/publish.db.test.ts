@@ -124,7 +124,7 @@ describe.each(inThisRun(storeKinds))('publish on %s', (kind) => {
       const table = fresh.store.tableName('outbox')
       await fresh.store.execute(
         kind === 'postgres'
-          ? `alter table ${table} alter column sequence restart with ${from}`
+          ? `alter sequence ${table}_sequence_seq restart with ${from}`
           : `insert into sqlite_sequence (name, seq) values ('${table}', ${from - 1n})`,
       )
       const outbox = createOutbox(fresh.store)

@@ -1,7 +1,11 @@
 /** Logical replication copies rows, but not sequences. */
+
+import { memoryBroker } from 'holdfast/testing'
+import pg from 'pg'
 import * as v from 'valibot'
 import { expect, it } from 'vitest'
 import { freshHoldfast } from '../../../../../test/support/fresh-holdfast.ts'
+import { until } from '../../../../../test/support/wait.ts'
 import { holdfast } from '../../cli/run.ts'
 
 it('keeps signals and their order after a move, and doctor prints the remedy for events', async () => {
@@ -36,3 +40,40 @@ it('keeps signals and their order after a move, and doctor prints the remedy for
   await hf.worker([votes, orders.consumer('c', { paid: (_tx, n) => seen.push(n) })]).drain()
   expect([await counted.result(), await cancelled.state(), seen]).toEqual([[1, 2, 3], 'cancelled', [1, 2]])
 })
+
+it.each(['outbox', 'outbox_parked'])(
+  'events keep their order without the remedy, if one waits in %s',
+  async (table) => {
+    await using db = await freshHoldfast('postgres', { broker: () => memoryBroker() })
+    const { hf } = db
+    const orders = hf.topic('orders', { events: { paid: v.number() }, key: () => 'k' })
+    const publish = (n: number) =>
+      hf.transaction(async (tx) => {
+        for (const delayMs of [3_600_000, 0]) await orders.publish(tx, 'paid', n, { delayMs })
+      })
+    for (const n of [1, 2, 3]) await publish(n)
+    const columns = 'name, partition_no, published_at_ms, topic, message_key, payload, headers'
+    if (table === 'outbox_parked')
+      await db.query(`with refused as (delete from holdfast.holdfast_outbox returning *),
+      queued as (insert into holdfast.holdfast_outbox_key_queue select distinct 'key/k', name, partition_no, 0 from refused)
+      insert into holdfast.holdfast_outbox_parked (key_queue, attempts, sequence, message_id, ${columns})
+      select 'key/k', 1, sequence, message_id, ${columns} from refused`)
+    await db.query("select setval(oid, 1, false) from pg_class where relkind = 'S'")
+
+    // The first writer uses plain SQL, and the others do not wait for its transaction.
+    const first = new pg.Client(db.url)
+    await first.connect()
+    try {
+      await first.query(`begin; insert into holdfast.holdfast_outbox (message_id, ${columns})
+      select 'by hand', ${columns} from holdfast.holdfast_${table} order by sequence desc limit 1`)
+      await Promise.all([4, 4, 4].map(publish))
+      await first.query('commit')
+    } finally {
+      await first.end()
+    }
+    const seen: number[] = []
+    await hf.worker([orders.consumer('c', { paid: (_tx, n) => seen.push(n) })]).start()
+    await until(() => seen.length === 7)
+    expect(seen).toEqual([1, 2, 3, 3, 4, 4, 4])
+  },
+)

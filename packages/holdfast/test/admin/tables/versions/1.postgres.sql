@@ -30,7 +30,7 @@ create table "holdfast_outbox" (
   name text not null,
   partition_no integer not null,
   has_random_id smallint not null default 0,
-  sequence bigint generated always as identity,
+  sequence bigint not null,
   published_at_ms bigint not null default (extract(epoch from clock_timestamp()) * 1000)::bigint,
   message_id text not null,
   topic text not null,
@@ -40,7 +40,7 @@ create table "holdfast_outbox" (
   primary key (name, partition_no, sequence)
 ) with (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 2000, autovacuum_vacuum_cost_delay = 0, autovacuum_analyze_scale_factor = 0, autovacuum_analyze_threshold = 20000);
 create table "holdfast_outbox_later" (
-  id bigint generated always as identity primary key,
+  id bigint primary key,
   name text not null,
   partition_no integer not null,
   due_at_ms bigint not null,
@@ -77,6 +77,32 @@ create table "holdfast_outbox_key_queue" (
   primary key (key_queue, name)
 ) with (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 2000, autovacuum_vacuum_cost_delay = 0, autovacuum_analyze_scale_factor = 0, autovacuum_analyze_threshold = 20000);
 create index "holdfast_outbox_key_queue_due" on "holdfast_outbox_key_queue" (partition_no, name, due_at_ms);
+create sequence "holdfast_outbox_sequence_seq" owned by "holdfast_outbox".sequence;
+create sequence "holdfast_outbox_later_id_seq" owned by "holdfast_outbox_later".id;
+create sequence "holdfast_outbox_checked";
+create function "holdfast_outbox_catch_up"() returns void language plpgsql set enable_seqscan = off set enable_bitmapscan = off set plan_cache_mode = force_generic_plan set jit = off as $holdfast$
+declare highest bigint;
+begin
+  perform pg_advisory_xact_lock(hashtextextended('"holdfast_outbox_checked"', 0));
+  with recursive ends as ((select name, partition_no, sequence from "holdfast_outbox" where true order by name desc, partition_no desc, sequence desc limit 1) union all
+    select earlier.* from ends, lateral (select name, partition_no, sequence from "holdfast_outbox" where (name, partition_no) < (ends.name, ends.partition_no) order by name desc, partition_no desc, sequence desc limit 1) as earlier)
+  select max(sequence) into highest from (select sequence from ends union all
+    select (select max(sequence) from "holdfast_outbox_parked" where partition_no = p) from generate_series(0, 15) as p) as stored;
+  perform setval('"holdfast_outbox_sequence_seq"', highest) from "holdfast_outbox_sequence_seq" where last_value + is_called::integer <= highest;
+  select max(id) into highest from "holdfast_outbox_later";
+  perform setval('"holdfast_outbox_later_id_seq"', highest) from "holdfast_outbox_later_id_seq" where last_value + is_called::integer <= highest;
+  perform setval('"holdfast_outbox_checked"', (date_part('epoch', pg_postmaster_start_time()) * 1000000)::bigint + pg_relation_filenode('"holdfast_outbox"')::bigint);
+  -- This rollback releases the lock before the caller's transaction ends. Sequences keep their values.
+  raise sqlstate '55H03';
+exception when sqlstate '55H03' then null;
+end $holdfast$;
+create function "holdfast_outbox_next"(is_later boolean) returns bigint language plpgsql security definer as $holdfast$
+begin
+  if pg_sequence_last_value('"holdfast_outbox_checked"') is distinct from (date_part('epoch', pg_postmaster_start_time()) * 1000000)::bigint + pg_relation_filenode('"holdfast_outbox"')::bigint then perform "holdfast_outbox_catch_up"(); end if;
+  return case when is_later then nextval('"holdfast_outbox_later_id_seq"') else nextval('"holdfast_outbox_sequence_seq"') end;
+end $holdfast$;
+alter table "holdfast_outbox" alter sequence set default "holdfast_outbox_next"(false);
+alter table "holdfast_outbox_later" alter id set default "holdfast_outbox_next"(true);
 create table "holdfast_dead_letter" (
   id text primary key,
   source text not null,

@@ -1,0 +1,58 @@
+/**
+ * Numbers the rows of `outbox` and `outbox_later` on PostgreSQL.
+ *
+ * Logical replication copies rows, but not sequences. A new row could then collide with a copied one, or overtake
+ * it. So the first insert after a server's start raises both sequences above the stored rows. This happens in the
+ * column's default, and therefore for every client, without a further statement.
+ *
+ * `outbox_checked` says for which server and table that was done. It is a sequence too, so that it is copied and
+ * lost with the other two, and so that no rollback or snapshot hides it.
+ */
+import { type Ddl, quoteBody } from '../../store/migrations/ddl.ts'
+import { literal } from '../../store/sql/literal.ts'
+import { INDEX_SCANS_ONLY } from './floor.ts'
+
+export const outboxNumbers: Ddl = ({ table, nameOf, isQualified }, { dialect }) => {
+  if (dialect !== 'postgres') return []
+  const [outbox, later] = [table('outbox'), table('outbox_later')]
+  const [ofOutbox, ofLater] = [nameOf('outbox_sequence_seq'), nameOf('outbox_later_id_seq')]
+  const [checked, next, catchUp] = [
+    nameOf('outbox_checked'),
+    nameOf('outbox_next'),
+    nameOf('outbox_catch_up'),
+  ]
+  const place = `(date_part('epoch', pg_postmaster_start_time()) * 1000000)::bigint + pg_relation_filenode(${literal(outbox)})::bigint`
+  const lastRow = (where: string): string =>
+    `select name, partition_no, sequence from ${outbox} where ${where} order by name desc, partition_no desc, sequence desc limit 1`
+  const raise = (sequence: string): string =>
+    `perform setval(${literal(sequence)}, highest) from ${sequence} where last_value + is_called::integer <= highest`
+  const catchUpBody = `declare highest bigint;
+begin
+  perform pg_advisory_xact_lock(hashtextextended(${literal(checked)}, 0));
+  with recursive ends as ((${lastRow('true')}) union all
+    select earlier.* from ends, lateral (${lastRow('(name, partition_no) < (ends.name, ends.partition_no)')}) as earlier)
+  select max(sequence) into highest from (select sequence from ends union all
+    select (select max(sequence) from ${table('outbox_parked')} where partition_no = p) from generate_series(0, 15) as p) as stored;
+  ${raise(ofOutbox)};
+  select max(id) into highest from ${later};
+  ${raise(ofLater)};
+  perform setval(${literal(checked)}, ${place});
+  -- This rollback releases the lock before the caller's transaction ends. Sequences keep their values.
+  raise sqlstate '55H03';
+exception when sqlstate '55H03' then null;
+end`
+  const nextBody = `begin
+  if pg_sequence_last_value(${literal(checked)}) is distinct from ${place} then perform ${catchUp}(); end if;
+  return case when is_later then nextval(${literal(ofLater)}) else nextval(${literal(ofOutbox)}) end;
+end`
+  return [
+    `create sequence ${ofOutbox} owned by ${outbox}.sequence`,
+    `create sequence ${ofLater} owned by ${later}.id`,
+    `create sequence ${checked}`,
+    `create function ${catchUp}() returns void ${INDEX_SCANS_ONLY} as ${quoteBody(catchUpBody)}`,
+    // A publisher may have no right but INSERT.
+    `create function ${next}(is_later boolean) returns bigint language plpgsql security definer${isQualified ? ' set search_path = pg_catalog, pg_temp' : ''} as ${quoteBody(nextBody)}`,
+    `alter table ${outbox} alter sequence set default ${next}(false)`,
+    `alter table ${later} alter id set default ${next}(true)`,
+  ]
+}
