@@ -10,6 +10,8 @@ import { docExamples } from './docs/examples.mjs'
 import { filesUnder, root, run } from './tool.mjs'
 
 const MAX_WORDS = { readme: 1_000, all: 60_000 }
+/** A link to a test quotes words of its title after this prefix. Browsers scroll to them. */
+const TEXT_FRAGMENT = ':~:text='
 
 const pages = [
   ...['README.md', 'CHANGELOG.md', 'CONTRIBUTING.md', 'clients/python/README.md'],
@@ -106,6 +108,10 @@ function brokenLink(page, target) {
   const [path, anchor] = target.split('#')
   const file = path === '' ? join(root, page) : join(root, dirname(page), decodeURIComponent(path))
   if (!existsSync(file)) return 'no such file'
+  if (anchor?.startsWith(TEXT_FRAGMENT)) {
+    const text = decodeURIComponent(anchor.slice(TEXT_FRAGMENT.length))
+    return readFileSync(file, 'utf8').includes(text) ? undefined : 'no such text'
+  }
   if (anchor === undefined || statSync(file).isDirectory() || !file.endsWith('.md')) return undefined
   return anchorsOf(readFileSync(file, 'utf8')).includes(anchor) ? undefined : 'no such heading'
 }

@@ -48,7 +48,7 @@ function convert(markdown, source, addresses) {
     // On GitHub, the name of a type links to its source. Here it links to the reference.
     const api = addresses.find(({ name }) => label === `\`${name}\``)
     if (api !== undefined) return `[${label}](/api/${api.url})`
-    return SOURCES ? `[${label}](${SOURCES}/${target})` : label
+    return SOURCES ? `[${label}](${SOURCES}/${target}${anchor})` : label
   })
   return linked.replace(
     /<!-- tabs -->\n([\s\S]*?)<!-- end of tabs -->/g,

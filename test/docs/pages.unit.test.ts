@@ -69,3 +69,11 @@ it('race.md lists all fields and options of a race', () => {
 it('README.md states the correct number of tables', () => {
   expect(readFileSync(join(root, 'README.md'), 'utf8')).toContain(` ${tables.length} tables`)
 })
+
+// scripts/check-docs.mjs checks that each link still finds its test.
+it('guarantees.md links each promise to a test', () => {
+  const promises = page('explanation/guarantees.md')
+    .replace(/^## Durability.*?(?=^## )|^\*\*Not guaranteed:.*?\n\n/gms, '')
+    .match(/^- (?!\*Limit).*(\n {2}.*)*/gm)
+  expect(promises?.filter((promise) => !/\[test\]\(\S+#:~:text=/.test(promise))).toEqual([])
+})
