@@ -146,7 +146,7 @@ const guarantees: Record<string, Guarantee> = {
     },
     // Replaces the unique key with a check before the insert.
     without: {
-      find: /^insert into "holdfast_idempotency_record" (.*) on conflict do nothing$/,
+      find: /^insert into "holdfast_idempotency_record" (.*) on conflict \(.*\) do nothing$/,
       put: 'insert into keyless $1 and not exists (select from keyless where id = $$2)',
     },
     breaks: 'check-then-insert',
@@ -264,7 +264,7 @@ describe.each(Object.entries(guarantees))('%s', (name, { tasks, invariant, witho
         ...(invariant && { invariant }),
       }),
       // On a busy machine, the default time limit could end the search before it is exhaustive.
-      { schedules: 300, seconds: 200, remedies: false },
+      { schedules: 5_000, seconds: 200, remedies: false },
     )
 
   it('holds in every schedule', async () => {

@@ -34,7 +34,7 @@ const SETUP = `delete from account; delete from doctor; delete from member; dele
 
 async function runSearch(tasks: RaceDefinition['tasks'], options: RaceOptions = {}) {
   const definition: RaceDefinition = { store: db.pool, setup: (on) => on.query(SETUP), tasks }
-  const report = await explore(defineRace('test', definition), options)
+  const report = await explore(defineRace('test', definition), { seconds: 200, ...options })
   const remedies = new Map(report.finding?.remedies.map((tried) => [tried.remedy, tried]))
   return { report, of: (name: RemedyName) => remedies.get(name) as RemedyResult }
 }
