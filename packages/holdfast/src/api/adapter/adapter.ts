@@ -86,6 +86,8 @@ export interface BuiltInAdapter<Tx> extends Omit<Adapter<Tx>, 'isTransaction' | 
   find(tx: object): DetectedTransaction | undefined
   /** Returns the object whose methods could end the transaction without passing its gate. See refuse-ends.ts. */
   readonly handleOf?: (tx: Tx) => unknown
+  /** Returns the `pg` client of `tx` or a promise of it, which saves two round trips. See reply-watch.ts. */
+  readonly clientOf?: (tx: Tx) => unknown
   /** True if a callback can send SQL that Holdfast does not see. */
   readonly hidesSql?: boolean
   /** Returns the library's own pool, or undefined until the library has created it. */

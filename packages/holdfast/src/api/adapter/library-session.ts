@@ -34,7 +34,7 @@ import { isRetriable } from '../../store/transaction/is-retriable.ts'
 import type { OwnScope } from '../../store/transaction/own-scope.ts'
 import type { Adapter, BuiltInAdapter, OpenTransaction } from './adapter.ts'
 import { refuseEnds } from './refuse-ends.ts'
-import { MARK, READ_MARK, type ServerLink } from './server-link.ts'
+import { type Identified, MARK, READ_MARK, type ServerLink } from './server-link.ts'
 
 interface Opener<Tx> {
   readonly adapter: BuiltInAdapter<Tx>
@@ -65,7 +65,7 @@ export class LibrarySession<Tx> implements Session {
   readonly #opened: Opened<Tx>
   readonly #send: SendToDriver
   readonly #statements: Statements
-  #cancel: (() => Promise<unknown>) | undefined
+  #identified: Identified | undefined
   /** True if the application's option has opened the transaction, and may have joined an enclosing one. */
   #mayBeJoined = false
   #isQueryOnly = false
@@ -122,7 +122,8 @@ export class LibrarySession<Tx> implements Session {
     }
     const level = isolation === undefined ? '' : ` isolation level ${isolation.replace('-', ' ')}`
     if (level || readOnly) await this.#run(`set transaction${level}${readOnly ? ' read only' : ''}`)
-    this.#cancel = await server?.identify(this)
+    const client = server && (await inContext(() => adapter.clientOf?.(tx)))
+    this.#identified = await server?.identify(this, client as PgClientLike | undefined)
     if (this.#isMarked && server === undefined) await this.#run(`select ${MARK}`)
   }
 
@@ -165,17 +166,19 @@ export class LibrarySession<Tx> implements Session {
 
   async verify(mustCommit: boolean): Promise<void> {
     // If the callback has caught an SQL error, PostgreSQL would silently turn COMMIT into ROLLBACK.
-    if (mustCommit) await this.#check()
+    if (mustCommit && !this.#identified?.watched?.canCommit()) await this.#check()
     this.#isVerified = mustCommit
     if (this.endedByCallback !== undefined) throw this.endedByCallback
   }
 
-  /** Looks for the mark that `#setUp` has left. Rejects if the transaction has failed or its connection is lost. */
+  /** Finds out if the callback has ended the transaction. Rejects if it has failed or its connection is lost. */
   async #check(): Promise<void> {
     let isGone = false
-    if (this.#adapter.database !== 'sqlite')
-      isGone = (await this.#run(READ_MARK)).rows[0]?.mark !== 'open' && this.#isMarked
-    else if (this.#isMarked && !this.#isDecided) {
+    if (this.#adapter.database !== 'sqlite') {
+      const { rows } = await this.#run(READ_MARK)
+      const watched = this.#identified?.watched
+      isGone = this.#isMarked && (watched ? watched.end !== undefined : rows[0]?.mark !== 'open')
+    } else if (this.#isMarked && !this.#isDecided) {
       this.#isMarked = false
       isGone = await this.#run('release holdfast_mark').then(
         () => false,
@@ -196,6 +199,9 @@ export class LibrarySession<Tx> implements Session {
     this.#isDecided = true
     this.#opened.decision.resolve()
     await this.#opened.ended.catch((error: unknown) => Promise.reject(this.#translate(error, 'commit')))
+    // A statement that the callback did not await may have failed after `verify`.
+    if (this.#identified?.watched?.end === 'ROLLBACK')
+      throw new HoldfastError('TRANSACTION_ABORTED', undefined)
   }
 
   async rollback(): Promise<void> {
@@ -225,7 +231,7 @@ export class LibrarySession<Tx> implements Session {
   }
 
   async cancel(): Promise<void> {
-    await this.#cancel?.()
+    await this.#identified?.cancel()
   }
 
   release(): void {

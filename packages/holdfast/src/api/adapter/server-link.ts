@@ -1,7 +1,10 @@
 import { checkArguments } from '../../core/validation/arguments.ts'
 import type { Statements } from '../../store/engine/engine.ts'
+import { cancelStatement } from '../../store/postgres/postgres-cancel.ts'
+import type { PgClientLike } from '../../store/postgres/postgres-client.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
+import { type WatchedTransaction, watchReplies } from './reply-watch.ts'
 
 /** Differs between two databases, also if they have the same name on two servers. */
 const DATABASE = "current_database()::text || ' ' || extract(epoch from pg_postmaster_start_time())::text"
@@ -10,9 +13,18 @@ export const MARK = "set_config('holdfast.transaction', 'open', true) as mark"
 export const READ_MARK = "select current_setting('holdfast.transaction', true) as mark"
 const URGENT = { urgent: true, timeoutMs: 10_000 }
 
+export interface Identified {
+  /** Cancels the running statement of this transaction, and never of a later one. */
+  cancel(): Promise<unknown>
+  /** If undefined, the transaction has the `MARK` instead. */
+  readonly watched?: WatchedTransaction
+}
+
 /** Reaches the transactions of a library from outside, through the pool. */
 export class ServerLink {
   readonly #store: Store
+  /** The clients that are known to be connected to the pool's database. */
+  readonly #clients = new WeakSet<object>()
   #database: unknown
 
   constructor(store: Store) {
@@ -20,10 +32,14 @@ export class ServerLink {
   }
 
   /**
-   * Returns a function that cancels the running statement of this transaction, and never of a later one.
+   * Sends a statement only in the first transaction of a client, or if the client is unknown.
    * @throws CONFIG_INVALID if the pool is connected to another database than the transaction
    */
-  async identify(transaction: Statements): Promise<() => Promise<unknown>> {
+  async identify(transaction: Statements, client: PgClientLike | undefined): Promise<Identified> {
+    const find = watchReplies(client)
+    const watched = client && this.#clients.has(client) && find?.()
+    if (watched)
+      return { watched, cancel: async () => watched.end ?? (watched.canCommit() || cancelStatement(client)) }
     const { rows } = await transaction.run({
       text: `select pg_backend_pid()::text as pid, extract(epoch from now())::text as began, ${DATABASE} as place, ${MARK}`,
       values: [],
@@ -38,11 +54,13 @@ export class ServerLink {
         place === own?.place || 'the option pool is connected to another database than your library',
       )
     }
-    return () =>
+    if (client && find) this.#clients.add(client)
+    const cancel = () =>
       this.#store.autocommit(
         sql`select pg_cancel_backend(pid) from pg_stat_activity
           where pid = ${pid} and extract(epoch from xact_start)::text = ${began}`,
         URGENT,
       )
+    return { cancel }
   }
 }

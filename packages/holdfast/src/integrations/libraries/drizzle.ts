@@ -56,6 +56,7 @@ function onPostgres(db: Foreign, session: Foreign): DriverPart {
   const findOwn = findInCallbacks(name, [session, 'transaction', 'transaction'], senderOf)
   return {
     ...driver,
+    clientOf,
     handleOf: clientOf,
     transaction: (work) => db.transaction(work),
     lend: driver.pool && ((lent) => lendPg(session, lent)),

@@ -46,6 +46,7 @@ export function holdfast(knex: Knex, options?: AdapterOptions<Knex.Transaction>)
       root: knex,
       transaction: (work) => knex.transaction(work),
       query: queryKnex,
+      clientOf: (trx: Foreign) => trx.client.acquireConnection(),
       handleOf: (tx) => tx,
       find: (tx: Foreign) =>
         tx.client?.config && tx.client.config.connection === connection ? ofKnex(tx) : undefined,

@@ -3,6 +3,7 @@ import { connect } from '../../api/adapter/from-adapter.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import type { Foreign } from '../../store/orm/watch.ts'
+import { hiddenClient, withHiddenClient } from './hidden-client.ts'
 import {
   databaseOfKysely,
   ofKysely,
@@ -49,7 +50,8 @@ export function holdfast<Tx>(db: Kysely<Tx>, options?: AdapterOptions<NoInfer<Tx
       name: 'Kysely',
       database,
       root,
-      transaction: (work) => db.transaction().execute(work),
+      transaction: (work) => withHiddenClient(options?.pool, work, (run) => db.transaction().execute(run)),
+      clientOf: hiddenClient,
       query: queryKysely,
       revoke: revokeKysely,
       find: (tx: Foreign) => (tx.getExecutor?.().adapter === adapter ? ofKysely(tx) : undefined),

@@ -5,6 +5,7 @@ import { checkArguments } from '../../core/validation/arguments.ts'
 import { noTransaction, unsupportedDriver } from '../../store/orm/link.ts'
 import type { Foreign } from '../../store/orm/watch.ts'
 import { releaseLostConnections } from './drivers.ts'
+import { hiddenClient, withHiddenClient } from './hidden-client.ts'
 import { ofKnex, queryKnex } from './knex-transaction.ts'
 import { ofKysely, queryKysely, revokeKysely } from './kysely-transaction.ts'
 
@@ -40,9 +41,14 @@ export function holdfast<Em extends { transactional: unknown }>(
       database,
       root,
       async transaction(work) {
-        if (database === 'postgres') releaseLostConnections(await root.getConnection().getNativeClient?.())
-        return root.fork({ disableContextResolution: true }).transactional(work)
+        const pool = database === 'postgres' && (await root.getConnection().getNativeClient?.())
+        releaseLostConnections(pool)
+        return withHiddenClient(pool, work, (run) =>
+          root.fork({ disableContextResolution: true }).transactional(run),
+        )
       },
+      clientOf: (em) =>
+        isKysely(contextOf(em)) ? hiddenClient(em) : contextOf(em).client.acquireConnection(),
       query(em, statement) {
         const trx = contextOf(em)
         return isKysely(trx) ? queryKysely(trx, statement) : queryKnex(trx, statement)

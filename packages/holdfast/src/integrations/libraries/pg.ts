@@ -41,6 +41,7 @@ export function holdfast(
       database: 'postgres',
       root: pool,
       pool: () => pool as PgPoolLike,
+      clientOf: (client) => client,
       lend: (client) => client as PoolClient,
       query: (tx, { text, values }) => tx.query(text, values),
       revoke: revokePg,

@@ -5,6 +5,7 @@ import { checkArguments } from '../../core/validation/arguments.ts'
 import { unsupportedDriver } from '../../store/orm/link.ts'
 import type { Foreign } from '../../store/orm/watch.ts'
 import { releaseLostConnections } from './drivers.ts'
+import { hiddenClient, withHiddenClient } from './hidden-client.ts'
 import { ofPrisma, queryPrisma } from './prisma-transaction.ts'
 
 type TransactionOf<Client> = Client extends {
@@ -55,10 +56,13 @@ export function holdfast<Client extends { $transaction: unknown; $queryRawUnsafe
       database,
       root,
       transaction: (work, { timeoutMs }) =>
-        root.$transaction(work, {
-          timeout: Math.min(timeoutMs + MARGIN_MS, MAX_TIMEOUT_MS),
-          maxWait: timeoutMs,
-        }),
+        withHiddenClient(options?.pool, work, (run) =>
+          root.$transaction(run, {
+            timeout: Math.min(timeoutMs + MARGIN_MS, MAX_TIMEOUT_MS),
+            maxWait: timeoutMs,
+          }),
+        ),
+      clientOf: hiddenClient,
       query: queryPrisma,
       hidesSql: true,
       find: (tx: Foreign) => (tx._engine === root._engine ? ofPrisma(tx, database) : undefined),

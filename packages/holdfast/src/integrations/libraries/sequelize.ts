@@ -46,6 +46,7 @@ export function holdfast<Tx>(sequelize: Sequelize<Tx>, options?: AdapterOptions<
     {
       name,
       database: 'postgres',
+      clientOf: (tx: Foreign) => tx.connection,
       handleOf: (tx) => tx,
       root,
       transaction: (work) => root.transaction(work),

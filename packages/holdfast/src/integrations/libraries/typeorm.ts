@@ -61,6 +61,7 @@ export function holdfast(
       database: type === 'postgres' ? type : 'sqlite',
       root,
       transaction: (work) => source.transaction(work),
+      clientOf: (tx: Foreign) => tx.queryRunner?.databaseConnection,
       async query(tx, { text, values }) {
         const { records = [], affected } = await (tx as Foreign).queryRunner.query(text, values, true)
         return { rows: records, rowCount: affected ?? records.length }
