@@ -37,6 +37,8 @@ interface MessagePartsOptions {
   readonly queue: WorkerQueue
   readonly consumers: readonly DefinedConsumer[]
   readonly relay: Omit<ResolvedRelayOptions, 'broker' | 'log'>
+  /** No message waits for a mover's lease, so by default it shares the heartbeat of consumers and sagas. */
+  readonly moverTtlMs: number
   /** The worker's own options, which each consumer receives. */
   readonly shared: {
     readonly owner: string | undefined
@@ -99,7 +101,7 @@ export class MessageParts {
 
   /** Returns the time until the route must be read again. */
   async #follow(life: Life): Promise<number> {
-    const { owner, log, queue, relay } = this.#options
+    const { owner, log, queue, relay, moverTtlMs } = this.#options
     const consumers = this.#options.consumers.filter(({ transport }) => transport === undefined)
     const { store, outbox } = owner
     let route = await readRoute(store)
@@ -113,7 +115,7 @@ export class MessageParts {
     const target = route === (broker?.name ?? null) ? (broker ?? queue) : undefined
     await this.#use(life, 'relay', target, (via) =>
       via === queue
-        ? createMover(store, queue, { ...relay, outbox: outbox.name, log })
+        ? createMover(store, queue, { ...relay, ttlMs: moverTtlMs, outbox: outbox.name, log })
         : createRelay(store, outbox.name, { ...relay, broker: via, log }),
     )
     let isSettled = target !== undefined

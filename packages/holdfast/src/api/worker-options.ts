@@ -18,7 +18,7 @@ export interface WorkerOptions {
   readonly owner?: string | undefined
   /**
    * The duration of this worker's leases. If its process is killed, other workers take over after this time.
-   * Default: 5,000 for the relay, 10,000 for consumers and sagas.
+   * Default: 5,000 for the relay to a broker, otherwise 10,000.
    */
   readonly ttlMs?: number | undefined
   /**

@@ -66,6 +66,7 @@ export class WorkerRun {
       log,
       queue: this.#queue,
       relay: { ...relay, ...quick, owner: label, ttlMs: relay.ttlMs ?? ttlMs ?? RELAY_TTL_MS },
+      moverTtlMs: relay.ttlMs ?? ttlMs ?? CONSUMER_TTL_MS,
       shared: {
         owner: label,
         ttlMs: ttlMs ?? CONSUMER_TTL_MS,

@@ -15,6 +15,7 @@
  * If a step fails or finds that the store has lost commits, all subscriptions end. New subscriptions start at
  * their first pending row.
  */
+
 import { randomUUID } from 'node:crypto'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
@@ -22,6 +23,7 @@ import { backoffMs } from '../../core/time/backoff.ts'
 import { PollInterval } from '../../core/time/poll-interval.ts'
 import { Wakeup } from '../../core/time/wakeup.ts'
 import { type Life, RETRY_BACKOFF } from '../../primitives/worker/background.ts'
+import { WATCHED_POLL_MS, watchIdle } from '../../primitives/worker/idle-watch.ts'
 import type { Listening } from '../../store/notifications.ts'
 import { replanned } from '../../store/sql/replanned.ts'
 import { sql } from '../../store/sql/sql.ts'
@@ -33,7 +35,7 @@ import { moveDue } from '../outbox/relay/due-work.ts'
 import { type DueTimes, readDueTimes } from '../outbox/relay/relay-statements.ts'
 import { OUTBOX_PARTITIONS } from '../outbox/tables.ts'
 import { otherRoute } from './route.ts'
-import { type LogRow, type StepRequest, type StepSummary, step } from './step.ts'
+import { type LogRow, needsStep, type StepRequest, type StepSummary, step } from './step.ts'
 import type { QueueSubscription } from './subscription.ts'
 
 const PACE_MS = 10
@@ -73,6 +75,7 @@ export class QueueLoop implements LocalRelay {
   #head: StepRequest['head'] = { offset: '-1', place: null }
   #era: string | undefined
   #listener: Listening | undefined
+  #unwatch: (() => void) | undefined
   #isSearchDue = true
   #isMoveDue = true
   #heardOfMoveAtMs = Number.NEGATIVE_INFINITY
@@ -171,6 +174,7 @@ export class QueueLoop implements LocalRelay {
       const isPoll = !isBacklog && !this.#isWoken
       if (this.#isWoken) this.#wokenAtMs = nowMs
       this.#isWoken = false
+      this.#unwatch?.()
       const result = await this.#step(nowMs, isPoll, aborting)
       failures = result === undefined ? failures + 1 : 0
       isMore = result?.isMore === true
@@ -182,10 +186,25 @@ export class QueueLoop implements LocalRelay {
         minMs: this.mover !== undefined && this.#isFollowing ? maxMs : minMs,
         maxMs,
       })
+      this.#watchIfIdle(polls)
       // SQLite is synchronous, so a backlog would otherwise block timers and requests.
       if (this.#store.dialect.singleWriter) await new Promise(setImmediate)
     }
+    this.#unwatch?.()
     await listener?.stop()
+  }
+
+  #watchIfIdle(polls: PollInterval): void {
+    if (this.#isWoken || [...this.subscriptions].some(({ position }) => position.isWanted)) return
+    const store = this.#store
+    const mayHaveWork = () => needsStep(store, this.mover?.outbox, this.#head)
+    const wake = (): void => {
+      this.#checkAtMs = 0
+      polls.pollNow()
+      this.notify()
+    }
+    this.#unwatch = watchIdle({ store, mayHaveWork, wake }, polls.pauseMs)
+    if (this.#unwatch !== undefined) polls.nextAtMs += WATCHED_POLL_MS
   }
 
   /** Returns the earliest time for the next step, unless there is a backlog. */

@@ -8,10 +8,13 @@
  * - A partition has more pending rows up to the position than the subscription holds. Finished messages have
  *   come back. This needs more reading, so only a full check does it. Other checks return the `era`.
  */
+
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
+import { WATCH_MS } from '../../primitives/worker/idle-watch.ts'
 import { addressOf } from '../../store/notifications.ts'
-import { type SqlValue, sql } from '../../store/sql/sql.ts'
+import { type Sql, type SqlValue, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
+import { isAboveFloor } from '../outbox/floor.ts'
 import { MOVE_MAX, READ_BYTES_MAX } from './functions.ts'
 import { addPending, reserveOffsets } from './log.ts'
 
@@ -97,6 +100,17 @@ async function callStep(store: Store, request: StepRequest, limits: Limits): Pro
     limits,
   )
   return rows as unknown as Step
+}
+
+/** PostgreSQL: a condition that is true if the log has grown, or if a message is ready to move or soon due. */
+export function needsStep(store: Store, outbox: string | undefined, head: StepRequest['head']): Sql {
+  const { table, dialect } = store
+  const hasGrown = sql`not exists (select from ${table('queue_head')} where ctid = ${head.place}::tid and next_offset = ${head.offset}::bigint)`
+  if (outbox === undefined) return hasGrown
+  const own = sql`name = ${outbox} and partition_no = p`
+  return sql`${hasGrown} or exists (select from generate_series(0, 15) as p where
+    (select true from ${table('outbox')} where ${own} and ${isAboveFloor(store, outbox, sql`p`)} order by sequence limit 1)
+    or (select due_at_ms from ${table('outbox_later')} where ${own} order by due_at_ms limit 1) <= ${dialect.nowMs} + ${WATCH_MS})`
 }
 
 const POSITION = [

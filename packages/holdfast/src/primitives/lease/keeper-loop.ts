@@ -26,7 +26,7 @@ import { acquireAll } from './acquire.ts'
 import { type HeldLease, KeptLease } from './held-lease.ts'
 import { type Lease, toLease } from './lease.ts'
 import { LeaseDeadlines, ROUNDING_MS } from './lease-deadline.ts'
-import { nextLeasePoll, replaceHeartbeats } from './lease-loop.ts'
+import { nextLeasePoll, type PollRequest, replaceHeartbeats } from './lease-loop.ts'
 import { limitDeadlines } from './limit-deadlines.ts'
 import { PAUSED } from './pause.ts'
 import { raiseEpoch } from './raise-epoch.ts'
@@ -121,16 +121,21 @@ export class KeptLeases {
       maxDelayMs: pollIntervalMs,
     })
     let pollAtMs = 0
+    let idle: PollRequest['idle']
     while (!signal.aborted) {
       try {
-        const { waiting } = await this.#round(await this.#poll(pollAtMs))
+        const seen = await this.#poll(pollAtMs, idle)
+        const { waiting } = await this.#round(seen)
         activity.succeeded()
         this.#life.started()
         // Poll sooner if another member is about to release a lease. The jitter spreads the members' polls.
         const waitMs = (waiting ? Math.min(pollIntervalMs, 100) : pollIntervalMs) * (1 + 0.1 * clock.random())
         const nowMs = clock.monotonic()
         pollAtMs = Math.max(nowMs + RETRY_MS, Math.min(nowMs + waitMs, this.#renewAtMs))
+        const isIdle = !waiting && pollIntervalMs === POLL_MS
+        idle = isIdle ? { rows: seen.rows, untilMs: Math.max(pollAtMs, this.#renewAtMs) } : undefined
       } catch (error) {
+        idle = undefined
         if (signal.aborted) return
         if (isPermanent(error)) throw error
         for (const lease of this.#leases.values()) lease.renewalFailed(error)
@@ -196,7 +201,7 @@ export class KeptLeases {
   }
 
   /** Waits for the store's next poll, which also renews this keeper's leases if that is due. */
-  async #poll(pollAtMs: number): Promise<LeasePollResult> {
+  async #poll(pollAtMs: number, idle: PollRequest['idle']): Promise<LeasePollResult> {
     const { scope, owner, ttlMs, renewIntervalMs, pollIntervalMs } = this.#options
     const { rows, sentAtMs, isRenewal } = await nextLeasePoll(this.#store, {
       scopes: [scope, this.#membersScope],
@@ -204,6 +209,7 @@ export class KeptLeases {
       owner,
       ttlMs,
       pollAtMs,
+      idle,
       // Renew with the last poll before the due time, so that a renewal needs no separate statement.
       renewFromMs: this.#renewAtMs - 1.1 * Math.min(pollIntervalMs, POLL_MS),
       ...this.#requestLimits(),
@@ -212,6 +218,7 @@ export class KeptLeases {
     if (isRenewal && own.every(isRenewed)) this.#renewAtMs = sentAtMs + renewIntervalMs
     const mine = own.filter((row) => row.scope === scope)
     return {
+      rows,
       mine: mine.map((row) => toLease(row, { ttlMs, sentAtMs, readAtMs: sentAtMs })),
       renewed: new Set(mine.filter(isRenewed).map((row) => row.name)),
       holders: new Map(rows.filter((row) => row.scope === scope).map((row) => [row.name, row.owner])),
@@ -357,6 +364,7 @@ export class KeptLeases {
 }
 
 interface LeasePollResult {
+  readonly rows: readonly LeaseRow[]
   readonly mine: readonly Lease[]
   readonly holders: Map<string, string>
   readonly members: Set<string>

@@ -6,10 +6,12 @@
  * serves all that are waiting. They then wait again together, so the number of statements does not depend on
  * the number of keepers. A keeper that is busy, for example with a takeover, misses a poll and delays nobody.
  */
+
 import { randomUUID } from 'node:crypto'
 import { type Alarm, after } from '../../core/time/timer.ts'
 import type { Store } from '../../store/store.ts'
-import { BEATEN, type LeaseRow, pollLeases } from './renew.ts'
+import { type IdleLoop, WATCH_MS, WATCHED_POLL_MS, watchIdle } from '../worker/idle-watch.ts'
+import { BEATEN, haveLeasesChanged, type LeaseRow, pollLeases } from './renew.ts'
 
 export interface PollRequest {
   readonly scopes: readonly string[]
@@ -19,6 +21,8 @@ export interface PollRequest {
   readonly ttlMs: number
   /** The latest time for the poll, on the monotonic clock. */
   readonly pollAtMs: number
+  /** Set if the keeper needs no poll before `untilMs`, as long as the leases are still these `rows`. */
+  readonly idle?: { readonly rows: readonly LeaseRow[]; readonly untilMs: number } | undefined
   /** A poll at or after this time also renews the owner's leases. */
   readonly renewFromMs: number
   readonly timeoutMs: number
@@ -59,6 +63,7 @@ class LeaseLoop {
   readonly #store: Store
   readonly #waiting = new Set<Waiter>()
   #alarm: Alarm | undefined
+  #unwatch: (() => void) | undefined
   /** The running poll. It is aborted if all of its keepers stop. */
   #running: { readonly waiters: Set<Waiter>; readonly unwanted: AbortController } | undefined
 
@@ -87,15 +92,30 @@ class LeaseLoop {
 
   #schedule(): void {
     this.#alarm?.cancel()
+    this.#unwatch?.()
     if (this.#running !== undefined || this.#waiting.size === 0) return
     const { clock } = this.#store
-    const waitMs = Math.min(...[...this.#waiting].map(({ pollAtMs }) => pollAtMs)) - clock.monotonic()
+    const waiters = [...this.#waiting]
+    this.#unwatch = waiters.every(({ idle }) => idle) ? watchIdle(this.#asIdle(waiters), WATCH_MS) : undefined
+    const dueAtMs = ({ pollAtMs, idle }: Waiter): number =>
+      this.#unwatch && idle ? Math.min(idle.untilMs, pollAtMs + WATCHED_POLL_MS) : pollAtMs
+    const waitMs = Math.min(...waiters.map(dueAtMs)) - clock.monotonic()
     if (waitMs > 0) this.#alarm = after(clock, waitMs, () => void this.#poll())
     else void this.#poll()
   }
 
+  #asIdle(waiters: readonly Waiter[]): IdleLoop {
+    const store = this.#store
+    const owners = waiters.map(({ owner }) => owner)
+    const known = () => waiters.flatMap(({ idle }) => idle?.rows ?? [])
+    const mayHaveWork = () => haveLeasesChanged(store, scopesOf(waiters), owners, known())
+    return { store, mayHaveWork, wake: () => void this.#poll() }
+  }
+
   /** Never rejects. */
   async #poll(): Promise<void> {
+    this.#alarm?.cancel()
+    this.#unwatch?.()
     const waiters = [...this.#waiting]
     const unwanted = new AbortController()
     this.#waiting.clear()
@@ -113,7 +133,7 @@ class LeaseLoop {
     }))
     try {
       const rows = await pollLeases(this.#store, {
-        scopes: [...new Set(waiters.flatMap(({ scopes, watched }) => [...scopes, watched]))],
+        scopes: scopesOf(waiters),
         heartbeats,
         renewals: waiters
           .filter(isDue)
@@ -134,4 +154,8 @@ class LeaseLoop {
     this.#running = undefined
     this.#schedule()
   }
+}
+
+function scopesOf(waiters: readonly Waiter[]): string[] {
+  return [...new Set(waiters.flatMap(({ scopes, watched }) => [...scopes, watched]))]
 }

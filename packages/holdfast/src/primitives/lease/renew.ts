@@ -120,6 +120,20 @@ export function pollLeases(
   }, options)
 }
 
+/** A condition that is true if a poll would find other leases than `known`. Those of `owners` count as renewed. */
+export function haveLeasesChanged(
+  store: Store,
+  scopes: readonly string[],
+  owners: readonly string[],
+  known: readonly LeaseRow[],
+): Sql {
+  const { isOneOf } = store.dialect
+  const epochs = new Map(known.map(({ scope, name, epoch }) => [`${scope}\n${name}`, BigInt(epoch)]))
+  const sum = [...epochs.values()].reduce((a, b) => a + b, 0n)
+  return sql`(select count(*) <> ${epochs.size} or sum(epoch) <> ${sum} from ${store.table('lease')}
+    where ${isOneOf(sql`scope`, 'text', scopes)} and until_ms > 0 and (${isOneOf(sql`owner`, 'text', owners)} or ${isLeased(store)}))`
+}
+
 /** Returns the matching leases, sorted by scope and name. `left_ms` of an expired lease is 0 or less. */
 export function readLeases(tx: Transaction, where: Sql, limit: number): Promise<LeaseRow[]> {
   const { store } = tx

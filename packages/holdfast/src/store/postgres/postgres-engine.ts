@@ -22,6 +22,8 @@ import { listenClientsOf, type UrgentConnections, urgentConnections } from './po
  */
 const POOL_WITH_RESERVE = 4
 
+/** All stores on a pool share its permits. Otherwise, their waiting transactions would fill the pool together. */
+const permitsOfPool = new WeakMap<PgPoolLike, PrioritySemaphore>()
 const watched = new WeakSet<PgPoolLike>()
 
 /**
@@ -70,7 +72,9 @@ export class PostgresEngine implements Engine {
     this.#urgent = urgentConnections(pool)
     this.prepared = postgresPrepared(pool, this.#urgent)
     const max = pool.options?.max ?? 0
-    this.#permits = max >= POOL_WITH_RESERVE ? new PrioritySemaphore(max - 1) : undefined
+    if (max >= POOL_WITH_RESERVE && !permitsOfPool.has(pool))
+      permitsOfPool.set(pool, new PrioritySemaphore(max - 1))
+    this.#permits = permitsOfPool.get(pool)
     survivePoolErrors(pool)
   }
 

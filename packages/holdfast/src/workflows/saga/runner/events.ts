@@ -1,6 +1,6 @@
 /** The statements with which a runner polls its partitions and collects their events. */
 import type { HeldLease } from '../../../primitives/lease/held-lease.ts'
-import { sql } from '../../../store/sql/sql.ts'
+import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import { ownedNames } from '../journal/owned-leases.ts'
 import { CANCEL, type Signal, type SignalRow, selectSignals, toSignal } from '../journal/signals.ts'
@@ -20,25 +20,30 @@ export interface PollResult {
   readonly hasOldSnapshot: boolean
 }
 
-/** Checks these partitions for work, with two index lookups each. */
+/** A table expression with the first waiting saga and unread event of each partition. It takes two index lookups each. */
+export function firstWork({ dialect, table }: Store, partitions: readonly string[], floorMs: number): Sql {
+  const given = dialect.rowsAs(
+    'g',
+    [{ name: 'part', type: 'text' }],
+    partitions.map((name) => [name]),
+  )
+  return sql`(select g.part,
+      (select poll_at_ms from ${table('saga')} where partition_name = g.part and poll_at_ms is not null and urgency >= 0${dueFrom(floorMs)} order by poll_at_ms limit 1) as due_at_ms,
+      (select number from ${table('saga_signal')} where unread_in between g.part and g.part${sentFrom(floorMs)} order by unread_in, number limit 1) as unread
+    from ${given} limit ${partitions.length}) as found`
+}
+
+/** Checks these partitions for work. */
 export async function pollPartitions(
   store: Store,
   partitions: readonly string[],
   floorMs = 0,
   isSweep = false,
 ): Promise<PollResult> {
-  const { dialect, table } = store
-  const given = dialect.rowsAs(
-    'g',
-    [{ name: 'part', type: 'text' }],
-    partitions.map((name) => [name]),
-  )
+  const { dialect } = store
   const rows = await store.read<{ part: string | null; due_at_ms: unknown; unread: unknown }>(
     sql`select null as part, ${dialect.nowMs} as due_at_ms, ${isSweep && dialect.name === 'postgres' ? HAS_OLD_SNAPSHOT : sql`null`} as unread union all
-      select * from (select g.part,
-        (select poll_at_ms from ${table('saga')} where partition_name = g.part and poll_at_ms is not null and urgency >= 0${dueFrom(floorMs)} order by poll_at_ms limit 1) as due_at_ms,
-        (select number from ${table('saga_signal')} where unread_in between g.part and g.part${sentFrom(floorMs)} order by unread_in, number limit 1) as unread
-      from ${given} limit ${partitions.length}) as found where due_at_ms is not null or unread is not null`,
+      select * from ${firstWork(store, partitions, floorMs)} where due_at_ms is not null or unread is not null`,
   )
   const nowMs = Number(rows.find(({ part }) => part === null)?.due_at_ms)
   const partsWhere = (matches: (row: (typeof rows)[number]) => boolean): string[] =>

@@ -1,7 +1,8 @@
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { CLOCK_TOLERANCE_MS } from '../../../core/time/clock-tolerance.ts'
 import type { HeldLease } from '../../../primitives/lease/held-lease.ts'
-import { sql } from '../../../store/sql/sql.ts'
+import { WATCH_MS } from '../../../primitives/worker/idle-watch.ts'
+import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import { isNotApplied } from '../attempts/retry-policy.ts'
 import type { AnySaga } from '../definition.ts'
@@ -11,7 +12,7 @@ import { sagaOfPartition } from '../journal/rows.ts'
 import type { Signal } from '../journal/signals.ts'
 import { type ClaimedSaga, claim } from './claim.ts'
 import { DueFloor } from './due-floor.ts'
-import { EVENTS_MAX, markRead, type PollResult, pollPartitions, readEvents } from './events.ts'
+import { EVENTS_MAX, firstWork, markRead, type PollResult, pollPartitions, readEvents } from './events.ts'
 import { markOverdue } from './overdue.ts'
 import { guardOf, type Partitions } from './partitions.ts'
 import { forwardEvents } from './pass-on.ts'
@@ -65,6 +66,16 @@ export class SagaLoader {
   /** Makes the next poll run `#sweep`. Call it if a saga might have left memory without being released. */
   sweepSoon(): void {
     this.#sweepAtMs = 0
+  }
+
+  /** A condition that is true if a poll would soon find work, or that the store's clock has jumped. */
+  needsPoll(): Sql {
+    const { store, partitions } = this.#parts
+    const { nowMs } = store.dialect
+    const names = partitions.open().map(({ name }) => name)
+    if (names.length > 0 && this.#sweepAtMs === 0) return sql`true`
+    return sql`abs(${nowMs} - ${this.nowMs()}) > ${CLOCK_TOLERANCE_MS} or exists (select 1 from ${firstWork(store, names, this.floor.ms)}
+      where due_at_ms <= ${nowMs} + ${WATCH_MS} or unread is not null)`
   }
 
   /** Polls once. Returns true if there might be more sagas to load. */

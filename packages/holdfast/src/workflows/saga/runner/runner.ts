@@ -5,6 +5,7 @@ import { Wakeup } from '../../../core/time/wakeup.ts'
 import { decodeResult } from '../../../core/validation/codec.ts'
 import type { HeldLease } from '../../../primitives/lease/held-lease.ts'
 import { BackgroundPart, type Life } from '../../../primitives/worker/background.ts'
+import { WATCH_MS, WATCHED_POLL_MS, watchIdle } from '../../../primitives/worker/idle-watch.ts'
 import { runTogether } from '../../../primitives/worker/run-together.ts'
 import type { Listening } from '../../../store/notifications.ts'
 import type { Store } from '../../../store/store.ts'
@@ -45,7 +46,6 @@ export interface SagaRunnerStats extends JournalStats {
 
 /** While notifications arrive, an idle runner waits for this many poll intervals, but less than a second. */
 const IDLE_POLLS = 5
-const IDLE_MAX_MS = 900
 const DRAIN_MS = 5_000
 /** How long a stop tries to release the sagas that it has interrupted. Otherwise the next holder counts a crash. */
 const HAND_BACK_MS = 2_000
@@ -257,22 +257,29 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
   async #poll(life: Life, loader: SagaLoader, wakeUps: Listening, hasStarted: () => boolean): Promise<void> {
     const { stopping } = life
     const polling = life.activity('poll for sagas', { maxDelayMs: 2_000 })
+    const loop = { store: this.#store, mayHaveWork: () => loader.needsPoll(), wake: () => this.wake() }
     while (!stopping.aborted) {
       let waitMs = this.#options.pollIntervalMs
+      let unwatch: (() => void) | undefined
       try {
         this.#polled = loader.poll()
         const hasMore = await this.#polled
         polling.succeeded()
         if (hasStarted()) life.started()
         if (hasMore) continue
-        if (wakeUps.working && hasStarted())
-          waitMs = Math.max(waitMs, Math.min(IDLE_POLLS * waitMs, IDLE_MAX_MS, loader.idleMs))
+        const idleMs = hasStarted()
+          ? Math.max(waitMs, Math.min(IDLE_POLLS * waitMs, WATCH_MS, loader.idleMs))
+          : 0
+        unwatch = watchIdle(loop, idleMs)
+        if (unwatch !== undefined) waitMs = Math.max(waitMs, Math.min(WATCHED_POLL_MS, loader.idleMs))
+        else if (wakeUps.working) waitMs = Math.max(waitMs, idleMs)
       } catch (error) {
         if (stopping.aborted) return
         if (isPermanent(error)) throw error
         waitMs = polling.failed(error)
       }
       await this.#wakeup.wait(waitMs, stopping)
+      unwatch?.()
     }
   }
 

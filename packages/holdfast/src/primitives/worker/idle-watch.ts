@@ -1,0 +1,93 @@
+/**
+ * Polls for the idle loops of many stores on one pool. Each loop gives an SQL condition that is true if it may have
+ * work, and then sleeps. One statement tests the conditions of many loops, and wakes only those.
+ *
+ * The answer is only a hint. If the statement fails or meets a lock, all of its loops wake and poll by themselves. A loop
+ * returns only after a successful poll, so a store whose tables are locked or missing leaves the others alone.
+ */
+import { asBackgroundWork } from '../../core/diagnostics/channels.ts'
+import { isHoldfastError } from '../../core/errors/errors.ts'
+import { systemClock } from '../../core/time/clock.ts'
+import { after } from '../../core/time/timer.ts'
+import { engineOf } from '../../store/orm/engine-of.ts'
+import { replanned } from '../../store/sql/replanned.ts'
+import { type Sql, sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
+
+/** The interval at which the conditions are tested. */
+export const WATCH_MS = 900
+/** A watched loop still polls this often, for whatever its condition leaves out. */
+export const WATCHED_POLL_MS = 20_000
+/** With fewer stores, separate polls are cheap enough. */
+const STORES_MIN = 4
+/** A statement locks the tables and indexes of all its conditions. */
+const CONDITIONS_MAX = 50
+/** A short time limit would also wake the loops when the server is merely busy, and so add to its load. */
+const LIMIT_LOCK_WAIT = sql`select set_config('lock_timeout', '100ms', true)`
+/** How long the loops poll by themselves after the server has refused a statement across schemas. */
+const REFUSED_MS = 60_000
+
+export interface IdleLoop {
+  readonly store: Store
+  mayHaveWork(): Sql
+  wake(): void
+}
+
+interface PoolWatch {
+  readonly schemas: Set<string | undefined>
+  readonly loops: Set<IdleLoop>
+  isRunning: boolean
+  resumeAtMs: number
+}
+
+const watches = new WeakMap<object, PoolWatch>()
+
+/**
+ * Watches a loop until it is woken, or until the returned function is called. Returns undefined if the loop must
+ * poll by itself, as it does unless its `intervalMs` is about a second.
+ */
+export function watchIdle(loop: IdleLoop, intervalMs: number): (() => void) | undefined {
+  const { store } = loop
+  const { pool } = engineOf(store)
+  if (pool === undefined || store.dialect.name !== 'postgres') return undefined
+  const watch = watches.get(pool) ?? { schemas: new Set(), loops: new Set(), isRunning: false, resumeAtMs: 0 }
+  watches.set(pool, watch)
+  if (watch.schemas.size < STORES_MIN && watch.schemas.add(store.schema).size < STORES_MIN) return undefined
+  if (intervalMs < WATCH_MS || intervalMs > 1_000 || systemClock.monotonic() < watch.resumeAtMs)
+    return undefined
+  watch.loops.add(loop)
+  if (!watch.isRunning) schedule(watch, WATCH_MS)
+  return () => void watch.loops.delete(loop)
+}
+
+function schedule(watch: PoolWatch, waitMs: number): void {
+  async function round(): Promise<void> {
+    const nextAtMs = systemClock.monotonic() + WATCH_MS
+    // A fixed order gives each loop the same interval, and a locked store delays only one statement.
+    const left = [...watch.loops].sort((a, b) => `${a.store.schema}`.localeCompare(`${b.store.schema}`))
+    while (left.length > 0) {
+      const some = left.splice(0, CONDITIONS_MAX).filter((loop) => watch.loops.has(loop))
+      for (const loop of await findWork(watch, some)) if (watch.loops.delete(loop)) loop.wake()
+    }
+    schedule(watch, Math.max(0, nextAtMs - systemClock.monotonic()))
+  }
+  watch.isRunning = watch.loops.size > 0
+  if (watch.isRunning) after(systemClock, waitMs, () => void asBackgroundWork(round), { idle: true })
+}
+
+/** Never rejects. */
+async function findWork(watch: PoolWatch, loops: readonly IdleLoop[]): Promise<readonly IdleLoop[]> {
+  if (loops[0] === undefined) return []
+  try {
+    const flags = loops.map((loop) => sql`(${loop.mayHaveWork()}) is true`)
+    const statement = replanned(sql`select concat(${sql.join(flags)}) as flags`)
+    const [row] = await loops[0].store.transaction(
+      (tx) => tx.query(LIMIT_LOCK_WAIT).then(() => tx.query(statement)),
+      { isolation: 'read-committed', readOnly: true, urgent: true, timeoutMs: 5_000 },
+    )
+    return loops.filter((_, i) => String(row?.flags)[i] !== 'f')
+  } catch (error) {
+    if (isHoldfastError(error, 'STATEMENT_FAILED')) watch.resumeAtMs = systemClock.monotonic() + REFUSED_MS
+    return loops
+  }
+}
