@@ -2,7 +2,7 @@ import type { Clock } from '../../../packages/holdfast/src/core/time/clock.ts'
 import { acquireLease } from '../../../packages/holdfast/src/primitives/lease/acquire.ts'
 import type { Lease } from '../../../packages/holdfast/src/primitives/lease/lease.ts'
 import { listLeases } from '../../../packages/holdfast/src/primitives/lease/list.ts'
-import { releaseLease } from '../../../packages/holdfast/src/primitives/lease/release.ts'
+import { releaseLeases } from '../../../packages/holdfast/src/primitives/lease/release.ts'
 import { sql } from '../../../packages/holdfast/src/store/sql/sql.ts'
 import type { TestKit } from '../test-kit.ts'
 import { acquire, type BaseUnderTest, passTime } from './fixture.ts'
@@ -64,11 +64,11 @@ export function describeLease({ describe, it, expect }: TestKit, fixture: BaseUn
 
     it('grants a released lease immediately with the next epoch, and ignores a stale release', async () => {
       const first = (await acquire(fixture.store, 'a')) as Lease
-      expect(await releaseLease(fixture.store, first)).toBe(true)
+      expect(await releaseLeases(fixture.store, [first])).toBe(true)
       const second = (await acquire(fixture.other, 'b')) as Lease
       expect(second.epoch).toBe(2n)
-      expect(await releaseLease(fixture.store, first)).toBe(false)
-      expect(await releaseLease(fixture.store, { ...second, epoch: 1n })).toBe(false)
+      expect(await releaseLeases(fixture.store, [first])).toBe(false)
+      expect(await releaseLeases(fixture.store, [{ ...second, epoch: 1n }])).toBe(false)
       expect(await acquire(fixture.store, 'a')).toBeUndefined()
     })
 

@@ -20,6 +20,7 @@
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { isPermanent } from '../../core/errors/errors.ts'
 import { aborted } from '../../core/time/abort.ts'
+import { batchPerTick } from '../../core/time/batch-per-tick.ts'
 import type { BegunTransaction, Store } from '../../store/store.ts'
 import type { Life } from '../worker/background.ts'
 import { acquireAll } from './acquire.ts'
@@ -31,7 +32,7 @@ import { limitDeadlines } from './limit-deadlines.ts'
 import { PAUSED } from './pause.ts'
 import { raiseEpoch } from './raise-epoch.ts'
 import { planRebalance, type RebalancePlan } from './rebalance.ts'
-import { releaseLease, releaseOwned } from './release.ts'
+import { releaseLeases, releaseOwned } from './release.ts'
 import type { LeaseRow } from './renew.ts'
 
 export interface LeaseCallbacks {
@@ -69,6 +70,9 @@ export class KeptLeases {
   readonly #membersScope: string
   readonly #leases = new Map<string, KeptLease>()
   readonly #leaseDeadlines: LeaseDeadlines<KeptLease>
+  readonly #releaseDrained = batchPerTick((all: HeldLease[]) =>
+    releaseLeases(this.#store, all, this.#requestLimits()),
+  )
   readonly #leaving = new Map<string, Promise<void>>()
   /** The last epoch that was passed to `onGained`, by lease name. */
   readonly #announced = new Map<string, bigint>()
@@ -155,7 +159,7 @@ export class KeptLeases {
     if (this.#isStopping) return { waiting: false }
     await this.#limitDeadlines(seen.ahead)
     for (const lease of unclaimed.filter((lease) => this.#announced.get(lease.name) === lease.epoch)) {
-      await releaseLease(this.#store, lease, this.#requestLimits())
+      await releaseLeases(this.#store, [lease], this.#requestLimits())
       seen.holders.delete(lease.name)
     }
     if (share && !seen.members.has(owner)) {
@@ -293,7 +297,7 @@ export class KeptLeases {
       await failpoint('lease.keeper.drained')
       held.end('it was released')
       // If the release fails, the next round finds the leftover lease and releases it.
-      await releaseLease(this.#store, held, this.#requestLimits()).catch((error: unknown) => {
+      await this.#releaseDrained(held).catch((error: unknown) => {
         if (!this.#isStopping)
           this.#life.log.warn('could not release a lease; it expires by itself', { lease: name, error })
       })

@@ -6,7 +6,7 @@ import { until } from '../../../../../test/support/wait.ts'
 import { migrations } from '../../../src/admin/tables/index.ts'
 import { writeIdempotencyRecord } from '../../../src/primitives/idempotency/record.ts'
 import { acquireLease } from '../../../src/primitives/lease/acquire.ts'
-import { releaseLease } from '../../../src/primitives/lease/release.ts'
+import { releaseLeases } from '../../../src/primitives/lease/release.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import type { Isolation } from '../../../src/store/sql/dialect.ts'
 import type { Store } from '../../../src/store/store.ts'
@@ -17,7 +17,7 @@ describe('idempotency records under a lease on PostgreSQL', () => {
   let database: FreshPool
   let store: Store
   beforeEach(async () => {
-    database = await freshPool()
+    database = await freshPool({}, 'all tables')
     store = postgres(database.pool)
     await migrate(store, migrations)
   })
@@ -43,7 +43,7 @@ describe('idempotency records under a lease on PostgreSQL', () => {
             if (attempt === 1) {
               for (let i = 0; i < renewals; i++)
                 await renewLeases(store, { scope: 's', owner: 'a', ttlMs: 60_000 })
-              await releaseLease(store, lease)
+              await releaseLeases(store, [lease])
               await acquire('b')
             }
             return await writeIdempotencyRecord(tx, { scope: 'e', id: '1', lease })
@@ -78,7 +78,7 @@ describe('idempotency records under a lease on PostgreSQL', () => {
 
     it(`${isolation}: an idempotency record of the old epoch waits for a concurrent takeover and is then refused`, async () => {
       const lease = await acquire('a')
-      await releaseLease(store, lease)
+      await releaseLeases(store, [lease])
       const taker = await database.pool.connect()
       try {
         await taker.query('begin')

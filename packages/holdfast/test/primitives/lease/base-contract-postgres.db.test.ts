@@ -7,7 +7,7 @@ import { postgres } from '../../../../../test/support/store-engines.ts'
 const kit = { describe, it, expect, beforeEach, afterEach }
 
 describeBaseContract(kit, 'postgres', async () => {
-  const database = await freshPool()
+  const database = await freshPool({}, 'all tables')
   const second = new pg.Pool({ connectionString: database.url })
   return {
     store: postgres(database.pool),

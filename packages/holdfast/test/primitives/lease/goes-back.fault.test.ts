@@ -8,7 +8,7 @@ import { writeIdempotencyRecord } from '../../../src/primitives/idempotency/reco
 import { acquireLease } from '../../../src/primitives/lease/acquire.ts'
 import type { HeldLease } from '../../../src/primitives/lease/held-lease.ts'
 import type { Lease } from '../../../src/primitives/lease/lease.ts'
-import { releaseLease } from '../../../src/primitives/lease/release.ts'
+import { releaseLeases } from '../../../src/primitives/lease/release.ts'
 import type { Store } from '../../../src/store/store.ts'
 
 const scope = 'jobs'
@@ -32,7 +32,7 @@ describe.each(storeKinds)('leases after %s is restored from a backup', (kind) =>
     expect(await record(next)).toEqual({ kind: 'first' })
     await expect(record(former)).rejects.toMatchObject({ code: 'STALE_EPOCH' })
     expect(await renewLeases(store, { scope, owner: 'former', ttlMs })).toEqual([])
-    expect(await releaseLease(store, former)).toBe(false)
+    expect(await releaseLeases(store, [former])).toBe(false)
   })
 
   it.each(['is missing', 'has an earlier epoch'])(
@@ -52,7 +52,7 @@ describe.each(storeKinds)('leases after %s is restored from a backup', (kind) =>
       })
       const first = await until(() => gained[0])
       goBack ??= await keepStore(opened)
-      await releaseLease(store, first)
+      await releaseLeases(store, [first])
       const second = await until(() => gained[1])
       await goBack()
 

@@ -1,4 +1,5 @@
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
+import { batchPerTick } from '../../../core/time/batch-per-tick.ts'
 import { after } from '../../../core/time/timer.ts'
 import { TIMER_MAX_MS } from '../../../core/validation/option-schemas.ts'
 import type { HeldLease } from '../../../primitives/lease/held-lease.ts'
@@ -12,9 +13,9 @@ import type { Store } from '../../../store/store.ts'
 import type { Guard } from '../journal/journal-statements.ts'
 import { isSpare, partitionsOf, scopeOf } from '../journal/rows.ts'
 import { passOn } from './pass-on.ts'
-import { release } from './release.ts'
+import { readHeld, release } from './release.ts'
 import type { ResolvedRunner } from './runner-options.ts'
-import { wakeEarly } from './wake-early.ts'
+import { readEarly, wakeEarly } from './wake-early.ts'
 
 interface PartitionEvents {
   /** Called when the runner has taken over a partition and can start to load its sagas. */
@@ -52,6 +53,11 @@ export class Partitions {
    * its partitions. A partition is listed (by name) during its takeover.
    */
   readonly #pending = new Set<string>()
+  /** Partitions are gained together, and usually need no write. Writes stay separate, since a row may be locked. */
+  readonly #mayNeedWrites = batchPerTick(
+    async (names: string[]) =>
+      (await readHeld(this.#store, names)).length > 0 || (await readEarly(this.#store, names)).length > 0,
+  )
 
   constructor(life: Life, store: Store, options: ResolvedRunner, events: PartitionEvents) {
     this.#life = life
@@ -194,8 +200,10 @@ export class Partitions {
     while (lease.isHeld() && !stopping.aborted) {
       try {
         await failpoint('saga.takeover')
-        await release(this.#store, [lease])
-        await wakeEarly(this.#store, lease.name)
+        if (await this.#mayNeedWrites(lease.name)) {
+          await release(this.#store, [lease])
+          await wakeEarly(this.#store, lease.name)
+        }
         activity.succeeded()
         break
       } catch (error) {

@@ -17,20 +17,28 @@ const BATCH = 1_000
  */
 export async function wakeEarly(store: Store, ...partitions: string[]): Promise<void> {
   const { dialect, table } = store
-  const future = sql`(select ${dialect.nowMs} + ${CLOCK_TOLERANCE_MS})`
-  const isWaiting = sql`${dialect.isOneOf(sql`partition_name`, 'text', partitions)} and poll_at_ms is not null and (mismatched_at_ms is not null or due_at_ms > ${future})`
   for (let after = ''; ; ) {
-    const rows = await store.read<{ id: string }>(
-      sql`select id from ${table('saga')} as s where ${isWaiting} and id > ${after}
-        and (mismatched_at_ms is not null or due_at_ms <= started_at_ms or exists (select 1 from ${table('saga_call')} as c where c.incarnation = s.incarnation
-          and (c.began_at_ms > ${future} or (c.attempts > 0 and c.due_at_ms > ${future}))))
-        order by id limit ${BATCH}`,
-    )
-    const ids = rows.map(({ id }) => id)
+    const ids = await readEarly(store, partitions, after)
     if (ids.length === 0) return
     await store.execute(
-      sql`update ${table('saga')} set due_at_ms = ${dialect.nowMs} where ${isWaiting} and ${dialect.isOneOf(sql`id`, 'text', ids)}`,
+      sql`update ${table('saga')} set due_at_ms = ${dialect.nowMs} where ${isWaiting(store, partitions)} and ${dialect.isOneOf(sql`id`, 'text', ids)}`,
     )
     after = ids.at(-1) as string
   }
 }
+
+/** Returns the next batch of the sagas that `wakeEarly` wakes. */
+export async function readEarly(store: Store, partitions: readonly string[], after = ''): Promise<string[]> {
+  const rows = await store.read<{ id: string }>(
+    sql`select id from ${store.table('saga')} as s where ${isWaiting(store, partitions)} and id > ${after}
+      and (mismatched_at_ms is not null or due_at_ms <= started_at_ms or exists (select 1 from ${store.table('saga_call')} as c where c.incarnation = s.incarnation
+        and (c.began_at_ms > ${future(store)} or (c.attempts > 0 and c.due_at_ms > ${future(store)}))))
+      order by id limit ${BATCH}`,
+  )
+  return rows.map(({ id }) => id)
+}
+
+const future = ({ dialect }: Store) => sql`(select ${dialect.nowMs} + ${CLOCK_TOLERANCE_MS})`
+
+const isWaiting = (store: Store, partitions: readonly string[]) =>
+  sql`${store.dialect.isOneOf(sql`partition_name`, 'text', partitions)} and poll_at_ms is not null and (mismatched_at_ms is not null or due_at_ms > ${future(store)})`
