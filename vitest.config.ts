@@ -99,21 +99,28 @@ function system(name: string, include: string, options: Options = {}) {
   }
 }
 
+const quick = {
+  env: { ...offline.env, HOLDFAST_TEST_STORES: process.env.HOLDFAST_TEST_STORES ?? 'postgres' },
+  exclude,
+  isolate: false,
+}
+
 /**
- * `npm test` runs `unit` and `db`, and `npm run test:long` runs `long`. The files of `unit` and of `db` share
- * processes and loaded modules. Loading them again for each file took a third of the processor time.
+ * `npm test` runs `quick`, and `npm run test:long` runs `long`. The files of `quick` share processes and loaded
+ * modules. Loading them again for each file took a third of the processor time.
  */
 const usual = [
+  system('quick', `${TESTS}/*.{unit,db}.test.ts`, quick),
+  system('long', `${TESTS}/*.{fault,e2e}.test.ts`, { ...offline, exclude }),
+]
+
+/** The two halves of `quick`. Each runs only by name, and `unit` needs no server. */
+const halves = [
   {
     resolve: { alias },
     test: { ...shared, ...offline, name: 'unit', include: [`${TESTS}/*.unit.test.ts`], isolate: false },
   },
-  system('db', `${TESTS}/*.db.test.ts`, {
-    env: { ...offline.env, HOLDFAST_TEST_STORES: process.env.HOLDFAST_TEST_STORES ?? 'postgres' },
-    exclude,
-    isolate: false,
-  }),
-  system('long', `${TESTS}/*.{fault,e2e}.test.ts`, { ...offline, exclude }),
+  system('db', `${TESTS}/*.db.test.ts`, quick),
 ]
 
 const twoWorkers = { maxWorkers: 2, sequence: { groupOrder: 1 } }
@@ -157,6 +164,6 @@ export default defineConfig({
     // Holdfast writes warnings to the console by default, and most tests cause some.
     silent: 'passed-only',
     sequence: { sequencer: LongestFirst },
-    projects: [...usual, ...further.filter(({ test }) => isNamed(test.name))],
+    projects: [...usual, ...[...halves, ...further].filter(({ test }) => isNamed(test.name))],
   },
 })

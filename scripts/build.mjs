@@ -1,5 +1,6 @@
 /**
  * Builds both packages and the examples, each against the build of the previous one.
+ * The types of the first package are left to `npm run check`.
  * With `--if-stale`, does nothing if no input has changed since the last complete build.
  */
 import {

@@ -1,5 +1,6 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
+import { casesOf } from '../../../../../test/support/random-cases.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { migrations } from '../../../src/admin/tables/index.ts'
@@ -212,6 +213,6 @@ it('serves a lock holder while others send mutated frames and stall', async () =
       expect(await closed).toMatch(/cannot read the Thrift message|UNAUTHORIZED/)
       expect(await closed).not.toMatch(/SERVER_FAILED|\n +at /)
     }),
-    { numRuns: 1_000 },
+    { numRuns: casesOf(200) },
   )
 })

@@ -8,7 +8,7 @@ export const queueDatabases = {
     return { url: `sqlite:${folder.file('queue.db')}`, remove: async () => folder.remove() }
   },
   PostgreSQL: async () => {
-    const database = await freshDatabase()
+    const database = await freshDatabase('all tables')
     return { url: database.url, remove: () => database.drop() }
   },
 }

@@ -327,9 +327,8 @@ describe('the decision', () => {
   })
 
   it('is flushed to disk in autocommit mode too', async () => {
-    await using lazy = await freshPool({ options: '-c synchronous_commit=off', max: 1 })
+    await using lazy = await freshPool({ options: '-c synchronous_commit=off', max: 1 }, 'all tables')
     const log = postgres(lazy.pool)
-    await migrate(log, migrations)
     for (let i = 0; i < 20; i++) {
       const where = async (what: string) => {
         const { rows } = await lazy.pool.query(`select pg_current_wal_${what}_lsn() - '0/0'::pg_lsn as at`)
@@ -343,11 +342,10 @@ describe('the decision', () => {
 
   it('is not in doubt if it was never sent, so all branches roll back immediately', async () => {
     await using world = await openWorld('apart')
-    await using database = await freshDatabase()
+    await using database = await freshDatabase('all tables')
     const { orders, payments } = world
     const pool = new pg.Pool({ connectionString: database.url })
     const log = postgres(pool)
-    await migrate(log, migrations)
     const twoPhase = twoPhaseOn(log, { participants: { orders, payments } })
     await move(twoPhase, world, 'm1')
     const armed = failpoints.arm('two-phase.deciding', 'pause', { times: 1 })
