@@ -264,10 +264,10 @@ describe.each(Object.entries(guarantees))('%s', (name, { tasks, invariant, witho
         ...(invariant && { invariant }),
       }),
       // On a busy machine, the default time limit could end the search before it is exhaustive.
-      { schedules: 5_000, seconds: 200, remedies: false },
+      { schedules: 20_000, seconds: 800, remedies: false },
     )
 
-  it('holds in every schedule', async () => {
+  it('holds in every schedule', { timeout: 900_000 }, async () => {
     const report = await runSearch(db.pool)
     expect(report.finding && renderReport(report)).toBeUndefined()
     expect(report.coverage.exhaustive, renderReport(report)).toBe(true)
