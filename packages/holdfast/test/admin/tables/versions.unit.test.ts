@@ -2,8 +2,10 @@
  * Keeps released schema versions unchanged. If this test fails, add a migration instead of updating the
  * recorded file: docs/contributing/migrations.md.
  */
+
 import { readdirSync } from 'node:fs'
 import { expect, it } from 'vitest'
+import { openSqlite } from '../../../../../test/support/sqlite.ts'
 import { postgres, sqlite } from '../../../../../test/support/store-engines.ts'
 import { migrations } from '../../../src/admin/tables/index.ts'
 import { printMigrations } from '../../../src/store/migrations/migration-sql.ts'
@@ -29,4 +31,19 @@ it('keeps every recorded version, up to the one that the code needs', () => {
   expect(migrations.map(({ version }) => version)).toEqual(
     Array.from({ length: SCHEMA_VERSION }, (_, i) => i + 1),
   )
+})
+
+it('prints SQL that brings SQLite from each version to the same tables, also if it runs twice', () => {
+  const upTo = (version: number) => printMigrations(sqlite({ open: never }), migrations.slice(0, version))
+  const after = (...applied: number[]) => {
+    const database = openSqlite(':memory:')
+    for (const version of applied) database.exec(upTo(version))
+    const found = ['sql from sqlite_master order by name', '* from holdfast_schema'].map((rows) =>
+      database.prepare(`select ${rows}`).all(),
+    )
+    database.close()
+    return found
+  }
+  for (let from = 0; from <= SCHEMA_VERSION; from++)
+    expect(after(from, SCHEMA_VERSION, SCHEMA_VERSION)).toEqual(after(SCHEMA_VERSION))
 })
