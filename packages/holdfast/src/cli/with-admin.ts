@@ -27,6 +27,13 @@ export function describeChange(invocation: Invocation, done: string, count: numb
   return `${hasFlag(invocation, 'dry-run') ? 'would have ' : ''}${done} ${plural(count, noun)}`
 }
 
+/** Returns one line for each warning and each skipped item. */
+export function describeDetails({ warnings = [], skipped }: ActionReport): string[] {
+  return [...warnings, ...skipped.map(({ id, label = id, reason }) => `${label}: ${reason}`)].map(
+    (line) => `  ${line}`,
+  )
+}
+
 /** Runs an action and reports it. Exits with 1 if a selected item was skipped, or if ids have matched nothing. */
 export function changeCommand(
   invocation: Invocation,
@@ -35,15 +42,12 @@ export function changeCommand(
   noun: string,
 ): Promise<Report> {
   return withAdmin(invocation, async (admin) => {
-    const { ids, skipped, warnings } = await runAs(invocation, admin, request)
+    const report = await runAs(invocation, admin, request)
+    const { ids, skipped, warnings } = report
     const isMissed = skipped.length > 0 || (ids.length === 0 && invocation.positionals.length > 0)
     return {
       exitCode: isMissed ? EXIT.problem : EXIT.ok,
-      text: [
-        describeChange(invocation, done, ids.length, noun),
-        ...(warnings ?? []).map((warning) => `  ${warning}`),
-        ...skipped.map(({ id, label = id, reason }) => `  ${label}: ${reason}`),
-      ],
+      text: [describeChange(invocation, done, ids.length, noun), ...describeDetails(report)],
       data: { count: ids.length, ids, skipped, warnings, dryRun: hasFlag(invocation, 'dry-run') },
     }
   })

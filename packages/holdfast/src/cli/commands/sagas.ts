@@ -26,7 +26,7 @@ import { loadSagas } from '../sagas/load-module.ts'
 import { printSagaTimeline } from '../sagas/timeline.ts'
 import { indentStoredText } from '../terminal-text.ts'
 import { readLimit } from '../whole-number.ts'
-import { describeChange, runAs, withAdmin } from '../with-admin.ts'
+import { describeChange, describeDetails, runAs, withAdmin } from '../with-admin.ts'
 
 const listCommand: Command = {
   name: 'sagas list',
@@ -330,16 +330,17 @@ function bulkCommand({
       const dryRun = hasFlag(invocation, 'dry-run')
       return withAdmin(invocation, async (admin, store) => {
         await checkSelectedIds(store, action, filter)
-        const { ids, skipped } = await changeSagas(invocation, admin, action, filter)
+        const report = await changeSagas(invocation, admin, action, filter)
+        const { ids, skipped, warnings } = report
         const sample = dryRun && ids.length > 0 ? `: ${ids.slice(0, 20).join(', ')}` : ''
         const text = [
           describeChange(invocation, done, ids.length, 'saga') + sample,
-          ...skipped.map(({ id, reason }) => `  ${id}: ${reason}`),
+          ...describeDetails(report),
         ]
         return {
           exitCode: skipped.length > 0 ? EXIT.problem : EXIT.ok,
           text,
-          data: { count: ids.length, ids, dryRun, ...(skipped.length > 0 && { skipped }) },
+          data: { count: ids.length, ids, dryRun, warnings, ...(skipped.length > 0 && { skipped }) },
         }
       })
     },

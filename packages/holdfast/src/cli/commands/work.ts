@@ -7,7 +7,7 @@ import { type Command, EXIT, hasFlag, type Invocation, type Report, textValue } 
 import { STORE_OPTIONS } from '../open-store.ts'
 import { alignColumns } from '../text-table.ts'
 import { readLimit } from '../whole-number.ts'
-import { changeCommand, DRY_RUN, describeChange, runAs, withAdmin } from '../with-admin.ts'
+import { changeCommand, DRY_RUN, describeChange, describeDetails, runAs, withAdmin } from '../with-admin.ts'
 
 const retryCommand: Command = {
   name: 'retry',
@@ -50,12 +50,13 @@ const retryCommand: Command = {
                 `nothing was changed${skipped.length > 0 ? '' : ': nothing that matches is waiting for a retry'}`,
               ]
             : lines),
-          ...skipped.map(({ id, label = id, reason }) => `  ${label}: ${reason}`),
+          ...[letters, sagas].flatMap(describeDetails),
         ],
         data: {
           deadLetters: letters.ids.length,
           sagas: sagas.ids.length,
           skipped,
+          warnings: sagas.warnings,
           dryRun: hasFlag(invocation, 'dry-run'),
         },
       }

@@ -130,18 +130,27 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
     expect([mail.mock.calls.length, await columnsWith(bank, ADA)]).toEqual([2, []])
   })
 
-  it('finds a job by its debounce key after retries', async () => {
+  it('finds a job by its debounce key after retries or a cancellation', async () => {
     await using db = await freshHoldfast(kind, { log: silentLog })
     const { hf } = db
     const admin = createAdmin(hf)
     const job = hf.saga('job', (s, person: Person) => s.step('send', () => fail(person), { retry }), {
       debounce: { key: ({ id }) => id, periodMs: 1 },
+      key: () => 'tenant',
     })
     const worker = hf.worker([job])
+    await (await job.start(hf, ADA)).cancel()
     const ids = [(await job.start(hf, ADA)).id]
     await advance(worker, 1_000)
+    for (const command of [['retry'], ['sagas', 'retry']])
+      expect((await holdfast([...command, '--all', '--dry-run', '--store', db.url])).out).toContain(
+        'debounced',
+      )
     for (let i = 0; i < 2; i++) {
-      expect(await admin.run({ action: 'sagas.retry', filter: { ids } }, ANN)).toMatchObject({ ids })
+      expect(await admin.run({ action: 'sagas.retry', filter: { ids } }, ANN)).toMatchObject({
+        ids,
+        warnings: [expect.stringContaining('old input')],
+      })
       await worker.drain()
     }
     await admin.run({ action: 'data.erase', filter: ALL }, ANN)

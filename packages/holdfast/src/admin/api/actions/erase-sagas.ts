@@ -59,7 +59,9 @@ async function findFamily(
   const family = new Map<string, Found>()
   let found = [
     ...(id === undefined ? [] : await readSagas(tx, sql`${id} in (id, parent_id)`)),
-    ...(key === undefined ? [] : await readSagas(tx, sql`${key} in (saga_key, debounce_key)`)),
+    ...(key === undefined
+      ? []
+      : await readSagas(tx, sql`${key} in (saga_key, debounce_key, former_debounce_key)`)),
   ]
   while (found.length > 0) {
     for (const saga of found) family.set(saga.id, saga)

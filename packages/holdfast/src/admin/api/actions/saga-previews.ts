@@ -1,6 +1,6 @@
 /** Tells an operator beforehand which sagas an action refuses, and which effects it may repeat or leave. */
 
-import { sql } from '../../../store/sql/sql.ts'
+import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import {
   adviseFork,
@@ -28,25 +28,43 @@ export async function previewSagas(
   const warnings: string[] = []
   for (let i = 0; i < items.length; i += JOURNALS_PER_READ) {
     const ids = items.slice(i, i + JOURNALS_PER_READ).map(([id]) => id)
-    const erased = await store.read<{ id: string }>(
-      sql`select id from ${store.table('saga')} where ${store.dialect.isOneOf(sql`id`, 'text', ids)} and is_erased = 1`,
-    )
-    for (const { id } of erased) refused.set(id, { id, outcome: 'skipped', reason: ERASED_REFUSAL })
+    for (const id of await idsWhere(store, ids, sql`is_erased = 1`))
+      refused.set(id, { id, outcome: 'skipped', reason: ERASED_REFUSAL })
+    const debounced = await idsWhere(store, ids, sql`coalesce(debounce_key, former_debounce_key) is not null`)
     for (const tree of await readTrees(
       { store, query: store.read },
       ids.filter((id) => !refused.has(id)),
     )) {
-      const { id, state } = tree
+      const { id } = tree
       const refusal = request.action === 'sagas.retry' && refusalToRetry(tree)
       if (refusal) refused.set(id, { id, outcome: 'skipped', reason: adviseFork(refusal) })
-      const riskOf = risksOf(request, tree, state === 'stuck' ? JSON.parse(tree.reason ?? '{}') : {})
-      for (const row of tree.calls) {
-        const risk = riskOf(row)
-        if (risk) warnings.push(...effectsOf(tree, row).map((step) => `${id}: "${step}" ${risk}`))
-      }
+      else warnings.push(...warningsOf(request, tree, debounced.includes(id)))
     }
   }
   return { items: items.filter(([id]) => !refused.has(id)), refused: [...refused.values()], warnings }
+}
+
+async function idsWhere(store: Store, ids: readonly string[], where: Sql): Promise<string[]> {
+  const rows = await store.read<{ id: string }>(
+    sql`select id from ${store.table('saga')} where ${store.dialect.isOneOf(sql`id`, 'text', ids)} and ${where}`,
+  )
+  return rows.map(({ id }) => id)
+}
+
+function* warningsOf(
+  request: ActionRequest,
+  tree: JournalTree & { readonly reason: string | null },
+  isDebounced: boolean,
+): Generator<string> {
+  const { id, state } = tree
+  // A stuck saga that resumes keeps its place before the newer sagas of its key.
+  if (isDebounced && (request.action === 'sagas.fork' || state === 'failed'))
+    yield `${id}: is debounced, but runs with its old input, and may overwrite the work of a newer start`
+  const riskOf = risksOf(request, tree, state === 'stuck' ? JSON.parse(tree.reason ?? '{}') : {})
+  for (const row of tree.calls) {
+    const risk = riskOf(row)
+    if (risk) for (const step of effectsOf(tree, row)) yield `${id}: "${step}" ${risk}`
+  }
 }
 
 function risksOf(

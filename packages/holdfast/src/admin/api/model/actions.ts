@@ -98,7 +98,7 @@ export interface ActionPlan {
   readonly note: string | null
   /** The matching items that the action refuses, and the first ten reasons. `count` excludes them. */
   readonly refused?: { readonly count: number; readonly sample: readonly ItemResult[] }
-  /** One line for each effect that a fork, a skipped step or a forced compensation may repeat or leave. */
+  /** One line for each effect that the action may repeat, leave or destroy. */
   readonly warnings?: readonly string[]
 }
 

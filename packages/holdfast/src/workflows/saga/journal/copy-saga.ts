@@ -13,6 +13,7 @@ import { insertSagas } from './start-statements.ts'
 export interface Found extends SagaRow, Pick<NewSaga, 'retentionMs' | 'key'> {
   readonly reason: string | null
   readonly inputHash: string | null
+  readonly debounceKey: string | null
   readonly hasEnded: boolean
   readonly isErased: boolean
   readonly hasGivenUp: boolean
@@ -93,6 +94,10 @@ export async function insertCopy(
   ])
   if (inserted.size === 0)
     throw new HoldfastError('SAGA_STATE', { reason: `a saga "${successor.id}" already exists` })
+  if (saga.debounceKey !== null)
+    await tx.execute(
+      sql`update ${tx.store.table('saga')} set former_debounce_key = ${saga.debounceKey} where id = ${successor.id}`,
+    )
   const copies = kept.map((row) => ({ ...row, caller: row.caller ?? identity }))
   await insertCalls(tx, successor.incarnation, copies)
   await adoptChildren(tx, saga, successor, copies)
@@ -123,18 +128,19 @@ export async function findSagaRow(tx: Transaction, id: string): Promise<Found | 
   const { table, dialect } = tx.store
   const [row] = await tx.query<
     StoredSaga &
-      Record<'reason' | 'input_hash' | 'saga_key', string | null> &
+      Record<'reason' | 'input_hash' | 'saga_key' | 'debounce_key', string | null> &
       Record<'ended_at_ms' | 'cause' | 'retention_ms' | 'is_erased', unknown>
   >(
     sql`select ${SAGA_COLUMNS}, reason, input_hash, ended_at_ms, cause, retention_ms, is_erased,
-      coalesce(saga_key, debounce_key) as saga_key from ${table('saga')} where id = ${id}${dialect.forUpdate()}`,
+      saga_key, coalesce(debounce_key, former_debounce_key) as debounce_key from ${table('saga')} where id = ${id}${dialect.forUpdate()}`,
   )
   if (row === undefined) return undefined
   return {
     ...toSagaRow(row),
     reason: row.reason,
     retentionMs: Number(row.retention_ms),
-    key: row.saga_key, // a copy is not debounced, but an erasure must still find it
+    key: row.saga_key,
+    debounceKey: row.debounce_key,
     isErased: Number(row.is_erased) === 1,
     inputHash: row.input_hash,
     hasEnded: row.ended_at_ms !== null,

@@ -33,7 +33,7 @@ export function* startDebounced(tx: Transaction, saga: NewSaga, debounce: Deboun
     // The waiting saga was cancelled, so it would drop the input. The upsert has locked its row.
     yield* execute(
       tx,
-      sql`update ${tx.store.table('saga')} set debounce_key = null
+      sql`update ${tx.store.table('saga')} set former_debounce_key = debounce_key, debounce_key = null
         where name = ${saga.name} and debounce_key = ${debounce.key} and ended_at_ms is null and begun = 0`,
     )
   }

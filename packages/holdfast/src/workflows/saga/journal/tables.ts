@@ -21,6 +21,7 @@ const INTERRUPTED_OFTEN = 'interruptions >= 3'
  * - `kept_ms`: how long the cleanup has extended `retention_ms`, because an ancestor had not ended.
  * - `flow_key`: the `saga_key` if its definition has limits. Otherwise null.
  * - `debounce_key`: set if the definition has `debounce`. See debounce.ts, also for the index `saga_debounce`.
+ * - `former_debounce_key`: a retry, a fork or a cancellation ends the debouncing, but an erasure still needs the key.
  * - `mismatched_at_ms`: since when the journal does not match the code of the runners that have replayed it.
  * - `interruptions`: how many orderly stops in a row have aborted `interrupted_step`. Only operators read it.
  * - `urgency`: among due sagas, the highest value is loaded first. The index `saga_poll` has a condition on
@@ -57,6 +58,7 @@ export const sagaTables: Ddl = ({ table, index, nameOf }, { dialect, bigint, clu
   saga_key text,
   flow_key text,
   debounce_key text,
+  former_debounce_key text,
   input_hash text,
   input text,
   continues text,
