@@ -68,6 +68,7 @@ const VALUES: Readonly<Record<string, string>> = {
 const EXPIRED: Readonly<Record<string, string>> = {
   'audit.state': "'done'",
   'idempotency_record.scope': "'once'",
+  'two_phase.decision': "'abort'",
   'lease.scope': "'former/members'",
   'lease.owner': "'other ' || i",
   'queue_message.headers': `'{"holdfast-retention":"0,0"}'`,
@@ -75,7 +76,7 @@ const EXPIRED: Readonly<Record<string, string>> = {
   'saga.ended_at_ms': NOW,
 }
 const EXPIRING =
-  'audit idempotency_record inbox_attempt lease queue_message replica_ack replica_conflict saga saga_call saga_flow saga_signal'.split(
+  'audit idempotency_record inbox_attempt lease queue_message replica_ack replica_conflict saga saga_call saga_flow saga_signal two_phase'.split(
     ' ',
   )
 

@@ -120,7 +120,7 @@ it('no periodic statement reads rows in proportion to its table', async () => {
       /poll_at_ms/,
       /holdfast_queue_step/,
       /with recursive statuses/,
-      /delete from .*holdfast_two_phase"/,
+      /min\(begun_at_ms\) from .*holdfast_two_phase"/,
       /holdfast_replica_conflict" as expired/,
     ]
     for (const pattern of EXPECTED)

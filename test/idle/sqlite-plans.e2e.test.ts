@@ -67,13 +67,7 @@ it.each(['queue', 'broker'])('no statement scans a table that can grow, with the
       "select name from sqlite_master where type = 'index' and sql like '% where %' and name not like '%expiry'",
     )
     .all() as { name: string }[]
-  // The cleanup's probe of the log has no condition, so it too stops at its first row.
-  const statements = new Map(
-    run.mock.calls.map(([{ text, values }]) => [
-      text.replace('where true order by topic', "where topic > '' order by topic"),
-      values,
-    ]),
-  )
+  const statements = new Map(run.mock.calls.map(([{ text, values }]) => [text, values]))
   const scans = [...statements].flatMap(([text, values]) =>
     (file.prepare(`explain query plan ${text}`).all(...values.map(() => 0)) as { detail: string }[]).flatMap(
       ({ detail }) => {

@@ -5,7 +5,7 @@ import {
 } from '../../../packages/holdfast/src/primitives/idempotency/record.ts'
 import { recordExpiry } from '../../../packages/holdfast/src/primitives/idempotency/tables.ts'
 import type { Lease } from '../../../packages/holdfast/src/primitives/lease/lease.ts'
-import { deleteExpired } from '../../../packages/holdfast/src/primitives/worker/expiry.ts'
+import { Cleanup } from '../../../packages/holdfast/src/primitives/worker/expiry.ts'
 import { sql } from '../../../packages/holdfast/src/store/sql/sql.ts'
 import type { Store } from '../../../packages/holdfast/src/store/store.ts'
 import { codeOf } from '../code-of.ts'
@@ -179,7 +179,7 @@ export function describeIdempotencyRecords({ describe, it, expect }: TestKit, fi
       await record(fixture.store, { ...key, id: 'young' })
       await record(fixture.store, { scope: 'else', id: 'old' })
       for (const hasMore of [true, false])
-        expect(await deleteExpired(fixture.other, [recordExpiry])).toBe(hasMore)
+        expect(await new Cleanup(fixture.other, [recordExpiry]).run()).toBe(hasMore)
       expect(await stored()).toEqual(['old', 'young'])
     })
   })

@@ -112,7 +112,7 @@ export interface RecordReplica<Tx, C extends Collections> {
   status(): Promise<ReplicaStatus>
   conflicts(filter?: ConflictFilter): Promise<Conflict[]>
   conflict(id: string): Promise<Conflict | undefined>
-  /** Declares the work of sending and receiving changes, pulling from peers and pruning, for `hf.worker`. */
+  /** Declares the work of sending and receiving changes, and pulling from peers, for `hf.worker`. */
   replication(options: ReplicationOptions): ReplicationDefinition
 }
 

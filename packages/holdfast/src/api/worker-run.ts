@@ -1,6 +1,6 @@
 import type * as v from 'valibot'
 import { HISTORY_INTERVAL_MS, historyCounts, recordHistory, type WorkCounts } from '../admin/api/history.ts'
-import { cleanUp } from '../admin/tables/cleanup.ts'
+import { createCleanup } from '../admin/tables/cleanup.ts'
 import { withInfoAsDebug } from '../core/diagnostics/log.ts'
 import { isHoldfastError, isPermanent } from '../core/errors/errors.ts'
 import { aborted, anySignal, orAbort, throwIfAborted } from '../core/time/abort.ts'
@@ -14,7 +14,7 @@ import { every } from '../primitives/worker/every.ts'
 import { type GroupHealth, healthOfParts } from '../primitives/worker/group.ts'
 import { runTogether } from '../primitives/worker/run-together.ts'
 import { requireSchema } from '../store/transaction/schema-check.ts'
-import { pruneBarriers } from '../workflows/saga/runner/retention.ts'
+import { createBarrierCleanup } from '../workflows/saga/runner/retention.ts'
 import { SagaRunner } from '../workflows/saga/runner/runner.ts'
 import { hasDueWork, mayStayIdle, scopesOf } from './due-work.ts'
 import type { DefinedWork, Internals } from './internals.ts'
@@ -106,7 +106,7 @@ export class WorkerRun {
         await runTogether(
           life,
           (inner) => this.#messages.run(inner),
-          (inner) => every(inner, cleanup, (signal) => this.#cleanUp(signal)),
+          (inner) => every(inner, cleanup, this.#createCleanup()),
           (inner) =>
             every(inner, history, (signal) =>
               requireSchema(store, { signal }).then(() => this.#recordHistory(signal)),
@@ -154,7 +154,8 @@ export class WorkerRun {
     const timeout = AbortSignal.timeout(Math.ceil(timeoutMs))
     const late = anySignal(timeout, signal) ?? timeout
     const cleanUpFor = async (ms: number): Promise<boolean> => {
-      while ((await this.#cleanUp(late)) === 'more') if (clock.monotonic() >= startMs + ms) return false
+      const cleanUp = this.#createCleanup()
+      while ((await cleanUp(late)) === 'more') if (clock.monotonic() >= startMs + ms) return false
       return true
     }
     // This begins before the parts have started, and continues beside them.
@@ -245,12 +246,11 @@ export class WorkerRun {
     return recordHistory(this.#owner.store, signal)
   }
 
-  async #cleanUp(signal: AbortSignal): Promise<'more' | undefined> {
+  #createCleanup(): (signal: AbortSignal) => Promise<'more' | undefined> {
     const { store } = this.#owner
-    if (await cleanUp(store, signal)) return 'more'
+    const [own, barriers] = [createCleanup(store), createBarrierCleanup(store, this.#options.sagas.sagas)]
     // The database of a barrier may be down or closed, which says nothing about this worker.
-    return (await this.#tolerate(pruneBarriers(store, this.#options.sagas.sagas, signal), signal))
-      ? 'more'
-      : undefined
+    return async (signal) =>
+      (await own.run(signal)) || (await this.#tolerate(barriers.run(signal), signal)) ? 'more' : undefined
   }
 }

@@ -1,6 +1,7 @@
 /** A row lasts as long as its writer has promised, whichever worker cleans up. */
 
-import { holdfast, sagaHandler } from 'holdfast'
+import { holdfast, sagaHandler, silentLog } from 'holdfast'
+import { createReplica } from 'holdfast/replica'
 import { advance } from 'holdfast/testing'
 import * as v from 'valibot'
 import { describe, expect, it, onTestFinished } from 'vitest'
@@ -74,6 +75,38 @@ describe.each(inThisRun(storeKinds))('lifetimes on %s', (kind) => {
     await handle.signal('go')
     await advance(worker, 31 * DAY_MS)
     expect(await counts()).toEqual([0, 0, 1])
+  })
+
+  it('keeps a deleted record as long as its replica promised at the deletion', async () => {
+    await using db = await freshHoldfast(kind, { log: silentLog })
+    const { hf } = db
+    const collections = { cart: { merge: 'multi-value' } } as const
+    const replica = createReplica(hf, { id: 'a', members: ['a', 'b'], collections })
+    const deploy = async (maxMessageAgeMs: number) => {
+      const worker = hf.worker([
+        replica.replication({ peers: { b: { ask: () => new Promise(() => {}) } }, maxMessageAgeMs }),
+      ])
+      await worker.start()
+      await worker.stop()
+    }
+    await deploy(30 * DAY_MS)
+    await hf.transaction((tx) => replica.put(tx, 'cart', 'k', 1))
+    await hf.transaction((tx) => replica.delete(tx, 'cart', 'k'))
+    await deploy(1)
+    const stranger = strangerOf(db)
+    await advance(stranger, 40 * DAY_MS)
+    await db.query(`insert into ${prefix}_replica_member (replica) values ('b')`)
+    for (const [pulledOnDay, left] of [
+      [29, 1],
+      [50, 1],
+      [31, 0],
+    ] as const) {
+      await db.query(
+        `update ${prefix}_replica_member set has_ours_at_ms = ${Date.now() + pulledOnDay * DAY_MS} where replica = 'b'`,
+      )
+      await stranger.drain()
+      expect(await count(db, 'replica_record')).toBe(left)
+    }
   })
 
   it('a drain that never runs out of work deletes expired rows', async () => {

@@ -2,11 +2,13 @@ import { attemptExpiry } from '../../messaging/inbox/crash-records.ts'
 import { messageExpiry } from '../../messaging/queue/retention.ts'
 import { recordExpiry } from '../../primitives/idempotency/tables.ts'
 import { memberExpiry } from '../../primitives/lease/tables.ts'
-import { deleteExpired } from '../../primitives/worker/expiry.ts'
+import { Cleanup } from '../../primitives/worker/expiry.ts'
+import { tombstoneExpiry } from '../../replication/replica/prune.ts'
 import { replicaExpiries } from '../../replication/replica/tables.ts'
 import type { Store } from '../../store/store.ts'
 import { windowExpiry } from '../../workflows/saga/runner/rates.ts'
 import { sagaExpiry } from '../../workflows/saga/runner/retention.ts'
+import { abortExpiry } from '../../workflows/two-phase/tables.ts'
 import { auditExpiries } from '../api/actions/audit.ts'
 
 const EXPIRIES = [
@@ -15,15 +17,17 @@ const EXPIRIES = [
   windowExpiry,
   attemptExpiry,
   memberExpiry,
+  abortExpiry,
+  tombstoneExpiry,
   ...replicaExpiries,
   ...auditExpiries,
   messageExpiry,
 ]
 
 /**
- * Deletes one batch of expired rows from every table, whoever wrote them. Returns true if more are left.
- * docs/reference/tables.md says who sets each lifetime.
+ * Returns the cleanup of every table. docs/reference/tables.md says who sets each lifetime.
+ * Commit decisions are left to recovery, which must first compare them with each participant (two-phase/prune.ts).
  */
-export function cleanUp(store: Store, signal: AbortSignal): Promise<boolean> {
-  return deleteExpired(store, EXPIRIES, signal)
+export function createCleanup(store: Store): Cleanup {
+  return new Cleanup(store, EXPIRIES)
 }

@@ -102,8 +102,8 @@ export async function deleteAttempts(tx: Transaction, record: Required<Idempoten
 export const attemptExpiry: Expiry = {
   table: 'inbox_attempt',
   key: 'scope, id, phase',
-  where: (nowMs) => sql`started_at_ms < ${nowMs} - ${7 * 86_400_000}`,
   order: 'started_at_ms',
+  afterMs: 7 * 86_400_000,
 }
 
 function matchesIdempotencyRecord({ scope, id, phase }: Required<IdempotencyRecordKey>): Sql {

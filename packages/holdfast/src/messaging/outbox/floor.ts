@@ -46,7 +46,7 @@ begin
   perform set_config('synchronous_commit', 'off', true);
   if old.era is distinct from ${era} or old.drawn > last_drawn then
     delete from ${floor} where name = outbox_name;
-    insert into ${floor} values (outbox_name, coalesce(old.version + 1, 0), ${era}, ${zeros}, 0, 0, '{}') on conflict do nothing;
+    insert into ${floor} values (outbox_name, coalesce(old.version + 1, 0), ${era}, ${zeros}, 0, 0, '{}') on conflict (name, version) do nothing;
     return false;
   end if;
   if last_drawn = all(old.floors) and not is_full then return true; end if;

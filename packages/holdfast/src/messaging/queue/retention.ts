@@ -1,6 +1,6 @@
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { parseJsonOr } from '../../core/validation/json.ts'
-import { EXPIRY_BATCH, type Expiry } from '../../primitives/worker/expiry.ts'
+import { EXPIRY_BATCH, type Sweep } from '../../primitives/worker/expiry.ts'
 import { replanned } from '../../store/sql/replanned.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
@@ -36,13 +36,22 @@ function hasExpired({ age_ms, headers }: AgedRow, isFinished: boolean): boolean 
   return Number(age_ms) >= Number(isFinished ? finishedMs : maxMs)
 }
 
-/** A table expression `t (topic)` with the topics in the log. It needs one index search per topic. */
+/**
+ * A table expression `t (topic)` with the topics that are in the log, or that were swept. It needs two index searches
+ * per topic. Each search stops before the next swept topic, which may begin with many dead rows.
+ */
 export function topicsInLog({ table }: Store): Sql {
-  const log = table('queue_message')
-  return sql`(with recursive seen (topic) as (
-      select min(topic) from ${log} union all
-      select (select min(topic) from ${log} where topic > seen.topic) from seen where topic is not null)
-    select topic from seen where topic is not null) as t`
+  const next = sql`select min(topic) from ${table('queue_message')} where topic > seen.topic`
+  return sql`(with recursive seen (topic) as (select cast('' as text) union all
+      select (select case when swept is null then (${next}) else coalesce((${next} and topic < swept), swept) end
+        from (select min(topic) as swept from ${table('queue_topic')} where first_offset > 0 and topic > seen.topic) as following)
+      from seen where topic is not null)
+    select topic from seen where topic > '') as t`
+}
+
+/** A condition on `log_offset` that skips the dead rows of a topic. */
+function isNotSwept({ table }: Store, topic: Sql): Sql {
+  return sql`log_offset >= coalesce((select first_offset from ${table('queue_topic')} where topic = ${topic}), 0)`
 }
 
 /**
@@ -65,7 +74,7 @@ export async function sweep(
       sql`select t.topic, ${dialect.nowMs} - appended_at_ms as age_ms, ${HEADERS},
           case when ${isRead} and (select max((select 1 from ${table('queue_pending')} where group_id = g.id and partition_no = m.partition_no % g.partitions and log_offset = m.log_offset))
             from ${table('queue_group')} as g where g.topic = t.topic) is null then 1 else 0 end as is_finished
-        from ${topicsInLog(store)} cross join ${firstMessage(store)}`,
+        from ${firstMessages(store)}`,
     ),
   )
   const candidates = oldest.filter(
@@ -80,20 +89,18 @@ export async function sweep(
 }
 
 /** An empty log, as with a broker, needs no sweep. */
-export const messageExpiry: Expiry = {
-  table: 'queue_message',
-  key: 'topic, log_offset',
-  where: () => sql`true`,
-  order: 'topic desc, log_offset desc',
+export const messageExpiry: Sweep = {
+  candidates: firstMessages,
   sweep: async (store, signal) => (await sweep(store, signal)).more,
 }
 
-/** The first message `m` of the topic `t`. */
-function firstMessage({ table, dialect }: Store): Sql {
-  const first = sql`from ${table('queue_message')} where topic = t.topic order by log_offset limit 1`
+/** The first message `m` of each topic `t`. */
+function firstMessages(store: Store): Sql {
+  const { table, dialect } = store
+  const first = sql`from ${table('queue_message')} where topic = t.topic and ${isNotSwept(store, sql`t.topic`)} order by log_offset limit 1`
   return dialect.lateral
-    ? sql`lateral (select * ${first}) as m`
-    : sql`${table('queue_message')} as m where m.topic = t.topic and m.log_offset = (select log_offset ${first})`
+    ? sql`${topicsInLog(store)} cross join lateral (select * ${first}) as m`
+    : sql`${topicsInLog(store)} cross join ${table('queue_message')} as m where m.topic = t.topic and m.log_offset = (select log_offset ${first})`
 }
 
 /**
@@ -106,10 +113,11 @@ async function removeOld(tx: Transaction, topic: string): Promise<number> {
   const rows = await tx.query<AgedRow & { log_offset: string }>(
     replanned(
       sql`select cast(log_offset as text) as log_offset, ${dialect.nowMs} - appended_at_ms as age_ms, ${HEADERS}
-        from ${table('queue_message')} as m where topic = ${topic} order by m.log_offset limit ${EXPIRY_BATCH}`,
+        from ${table('queue_message')} as m where topic = ${topic} and ${isNotSwept(tx.store, sql`${topic}`)} order by m.log_offset limit ${EXPIRY_BATCH}`,
     ),
   )
-  const needed = await firstNeeded(tx, topic)
+  const [first, end] = [rows[0], rows.at(-1)].map((row) => BigInt(row?.log_offset ?? 0)) as [bigint, bigint]
+  const needed = await firstNeeded(tx, topic, sql`log_offset between ${first} and ${end}`)
   let last: bigint | undefined
   for (const row of rows) {
     const [offset, ageMs] = [BigInt(row.log_offset), Number(row.age_ms)]
@@ -120,23 +128,27 @@ async function removeOld(tx: Transaction, topic: string): Promise<number> {
   }
   if (last === undefined) return 0
   const count = await tx.execute(
-    replanned(sql`delete from ${table('queue_message')} where topic = ${topic} and log_offset <= ${last}`),
+    replanned(
+      sql`delete from ${table('queue_message')} where topic = ${topic} and log_offset between ${first} and ${last}`,
+    ),
   )
   if (needed !== undefined && last >= needed)
     await tx.execute(
-      sql`delete from ${table('queue_pending')} where log_offset <= ${last} and group_id in (select id from ${table('queue_group')} where topic = ${topic})`,
+      sql`delete from ${table('queue_pending')} where log_offset between ${first} and ${last} and group_id in (select id from ${table('queue_group')} where topic = ${topic})`,
     )
   await failpoint('store-queue.sweep.deleted')
-  await lockTopic(tx, topic, count)
+  await tx.execute(
+    sql`update ${table('queue_topic')} set removed = removed + ${count}, first_offset = ${last + 1n} where topic = ${topic}`,
+  )
   return count
 }
 
-/** Returns the first offset that a group has not finished: undefined if there is none. See also `removedBefore`. */
-async function firstNeeded(tx: Transaction, topic: string): Promise<bigint | undefined> {
+/** Returns the first offset of the batch that a group has not finished, if any. See also `removedBefore`. */
+async function firstNeeded(tx: Transaction, topic: string, isInBatch: Sql): Promise<bigint | undefined> {
   const { store } = tx
   const [row] = await tx.query<{ partitions: unknown; unread: string; first: string | null }>(
     replanned(
-      sql`select count(*) as partitions, cast(${removedBefore(store, sql`${topic}`)} as text) as unread, cast(min((select min(log_offset) from ${store.table('queue_pending')} where group_id = g.id and partition_no = p.number)) as text) as first
+      sql`select count(*) as partitions, cast(${removedBefore(store, sql`${topic}`)} as text) as unread, cast(min((select min(log_offset) from ${store.table('queue_pending')} where group_id = g.id and partition_no = p.number and ${isInBatch})) as text) as first
         from ${groupPartitions(store)} and g.topic = ${topic}`,
     ),
   )

@@ -12,6 +12,7 @@ import {
 } from '../../core/validation/option-schemas.ts'
 import { type Background, background } from '../../primitives/worker/background.ts'
 import { every } from '../../primitives/worker/every.ts'
+import { Cleanup } from '../../primitives/worker/expiry.ts'
 import { runTogether } from '../../primitives/worker/run-together.ts'
 import { Announcer } from '../../store/notifications.ts'
 import type { Store } from '../../store/store.ts'
@@ -22,7 +23,7 @@ import { registerGroup } from './log.ts'
 import { OriginVerifier } from './origin-verifier.ts'
 import { publishBatch } from './publish.ts'
 import { type Mover, QueueLoop } from './queue-loop.ts'
-import { sweep } from './retention.ts'
+import { messageExpiry, sweep } from './retention.ts'
 import { type GroupStats, readGroupStats } from './stats.ts'
 import { QueueSubscription } from './subscription.ts'
 
@@ -202,11 +203,12 @@ export function createQueue(store: Store, options: ResolvedQueueOptions): Worker
       life.started()
       // A worker sweeps its own database. The database of a broker may have no worker.
       if (use !== 'broker') return loop.run(life)
+      const cleanup = new Cleanup(store, [messageExpiry])
       await runTogether(
         life,
         (inner) => loop.run(inner),
         (inner) =>
-          every(inner, sweeping, async (signal) => ((await sweep(store, signal)).more ? 'more' : undefined)),
+          every(inner, sweeping, async (signal) => ((await cleanup.run(signal)) ? 'more' : undefined)),
       )
     })
   }

@@ -16,14 +16,15 @@ import { queueFunctions } from './functions.ts'
  *   Offsets thus become visible in order, and a new group misses no message. `broker` is the broker that has
  *   replaced the queue, if any (messaging/queue/route.ts).
  * - `queue_topic` counts the messages that retention has deleted. Its lock keeps retention from deleting
- *   messages while a new group copies them.
+ *   messages while a new group copies them. Below `first_offset`, the topic has only dead rows, which reads skip.
  */
 export const queueTables: Ddl = (names, syntax) => {
   const { dialect, bigint, clustered, updated } = syntax
-  const { table } = names
+  const { table, index } = names
   return [
     `create table ${table('queue_head')} (id integer primary key, next_offset ${bigint} not null default 0, broker text)${updated}`,
-    `create table ${table('queue_topic')} (topic text primary key, removed ${bigint} not null)`,
+    `create table ${table('queue_topic')} (topic text primary key, removed ${bigint} not null, first_offset ${bigint} not null default 0)`,
+    `create index ${index('queue_topic_swept')} on ${table('queue_topic')} (topic) where first_offset > 0`,
     `create table ${table('queue_group')} (id ${bigint} primary key, topic text not null, group_name text not null, partitions integer not null, unique (topic, group_name))`,
     `create table ${table('consumer')} (topic text not null, name text not null, group_name text not null, renames integer not null default 0, removed_at_offset ${bigint}, primary key (topic, name))`,
     `create table ${table('queue_message')} (log_offset ${bigint} not null, published_at_ms ${bigint} not null, appended_at_ms ${bigint} not null, partition_no smallint not null, has_random_id smallint not null default 0, topic text not null, message_id text not null, message_key text, payload text not null, headers text, primary key (topic, log_offset))${clustered}`,

@@ -19,15 +19,15 @@ export const idempotencyTables: Ddl = ({ table, index }, { bigint, clustered }) 
 export const recordExpiry: Expiry = {
   table: 'idempotency_record',
   key: 'scope, id, phase',
-  where: (nowMs) => sql`${sql.raw(`scope not like '${SAGA_BARRIER}%' and ${EXPIRES}`)} < ${nowMs}`,
+  where: () => sql.raw(`scope not like '${SAGA_BARRIER}%'`),
   order: EXPIRES,
+  afterMs: 0,
 }
 
-/** The barrier rows of one kind of saga that expired more than `heldMs` ago. */
-export function barrierExpiry(saga: string, heldMs: number): Expiry {
+/** The barrier rows of one kind of saga. */
+export function barrierExpiry(saga: string): Expiry {
   return {
     ...recordExpiry,
-    where: (nowMs) =>
-      sql`scope = ${SAGA_BARRIER + saga} and ${sql.raw(`scope like '${SAGA_BARRIER}%' and ${EXPIRES}`)} < ${nowMs} - ${heldMs}`,
+    where: () => sql`scope = ${SAGA_BARRIER + saga} and ${sql.raw(`scope like '${SAGA_BARRIER}%'`)}`,
   }
 }

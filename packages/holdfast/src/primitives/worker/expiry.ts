@@ -6,49 +6,103 @@ import type { Store, Transaction } from '../../store/store.ts'
 /** The maximum number of rows that one transaction deletes. */
 export const EXPIRY_BATCH = 1_000
 
+/** Every so many passes read from the very beginning. With the default interval, that is every ten minutes. */
+const PASSES_PER_FULL_READ = 60
+/** A floor stays this far behind, for rows that have expired before their commit. */
+const FLOOR_MARGIN_MS = 10_000
+
 /** Describes the expired rows of a table. One index must serve `where` and `order`, so that no other row is read. */
 export interface Expiry {
   readonly table: string
   /** The columns of the primary key. */
   readonly key: string
-  where(nowMs: Sql, store: Store): Sql
+  where?(nowMs: Sql, store: Store): Sql
   readonly order: string
+  /** If this is set, `order` is a time, and a row expires this long after it. */
+  readonly afterMs?: number
+  /** Replaces the current time. Nothing expires while it is null. */
+  clock?(store: Store): Sql
   /** Replaces the DELETE, and returns the number of rows. `rows` is the text after FROM, with the alias `expired`. */
   remove?(tx: Transaction, rows: Sql): Promise<number>
-  /** Replaces the whole batch if `where` finds only candidates. Returns true if more rows are left. */
-  sweep?(store: Store, signal: AbortSignal | undefined): Promise<boolean>
 }
 
-/** Deletes one batch of each kind, and returns true if a batch was full. Needs one read if nothing has expired. */
-export async function deleteExpired(
-  store: Store,
-  expiries: readonly Expiry[],
-  signal?: AbortSignal,
-): Promise<boolean> {
-  const { dialect } = store
-  // The subquery reads the clock once, so that the index can be used. `+ 0` removes the affinity of a cast, with
-  // which SQLite would scan the index of an expression.
-  const expired = ({ table, where, order }: Expiry): Sql =>
-    sql`${store.table(table)} as expired where ${where(sql`(select ${dialect.nowMs} + 0)`, store)} order by ${sql.raw(order)}`
-  const probes = expiries.map(
-    (expiry, i) => sql`(select 1 from ${expired(expiry)} limit 1) as ${sql.ident(`due${i}`)}`,
-  )
-  const [due] = await store.read(replanned(sql`select ${sql.join(probes)}`))
-  let hasMore = false
-  for (const expiry of expiries.filter((_, i) => due?.[`due${i}`] !== null)) {
-    if (expiry.sweep !== undefined) {
-      hasMore = (await expiry.sweep(store, signal)) || hasMore
-      continue
-    }
-    // Processes that clean up concurrently skip each other's rows.
-    const rows = sql`${expired(expiry)} limit ${EXPIRY_BATCH}${dialect.forUpdate({ skipLocked: true })}`
-    const count = await store.transaction((tx) => expiry.remove?.(tx, rows) ?? deleteRows(tx, expiry, rows), {
-      isolation: 'read-committed',
-      signal,
-    })
-    hasMore ||= count === EXPIRY_BATCH
+/** Describes a table whose expired rows no single statement can select. */
+export interface Sweep {
+  /** The text after FROM that finds a row if `sweep` may have work. */
+  candidates(store: Store): Sql
+  /** Deletes one batch, and returns true if more rows are left. */
+  sweep(store: Store, signal: AbortSignal | undefined): Promise<boolean>
+}
+
+/**
+ * While an old snapshot is open, PostgreSQL keeps deleted rows at the beginning of each index. A pass therefore
+ * starts at a *floor*: the time before which the previous pass has seen no row. The floor is only a hint. A late
+ * commit or a restore can put a row below it, and that row lasts until the next full read.
+ */
+export class Cleanup {
+  readonly #store: Store
+  readonly #kinds: readonly (Expiry | Sweep)[]
+  readonly #floors = new Map<Expiry, number>()
+  #passes = 0
+
+  constructor(store: Store, kinds: readonly (Expiry | Sweep)[]) {
+    this.#store = store
+    this.#kinds = kinds
   }
-  return hasMore
+
+  /**
+   * Deletes one batch of each kind, and returns true if a batch was full. Needs one read if nothing has expired.
+   * `heldMs` is added to each `afterMs`.
+   */
+  async run(signal?: AbortSignal, heldMs = 0): Promise<boolean> {
+    const store = this.#store
+    let hasMore = false
+    for (const kind of await this.#findDue(heldMs)) {
+      if ('sweep' in kind) {
+        hasMore = (await kind.sweep(store, signal)) || hasMore
+        continue
+      }
+      // Processes that clean up concurrently skip each other's rows.
+      const rows = sql`${this.#expired(kind, heldMs)} limit ${EXPIRY_BATCH}${store.dialect.forUpdate({ skipLocked: true })}`
+      const count = await store.transaction((tx) => kind.remove?.(tx, rows) ?? deleteRows(tx, kind, rows), {
+        isolation: 'read-committed',
+        signal,
+      })
+      hasMore ||= count === EXPIRY_BATCH
+    }
+    if (!hasMore && ++this.#passes % PASSES_PER_FULL_READ === 0) this.#floors.clear()
+    return hasMore
+  }
+
+  /** Returns the kinds that have work, and moves the floors. */
+  async #findDue(heldMs: number): Promise<(Expiry | Sweep)[]> {
+    const store = this.#store
+    const probes = this.#kinds.map((kind, i) => {
+      const [due, now] = [sql.ident(`due${i}`), sql.ident(`now${i}`)]
+      if ('sweep' in kind) return sql`(select 1 from ${kind.candidates(store)} limit 1) as ${due}`
+      return sql`(select ${sql.raw(kind.order)} from ${this.#expired(kind, heldMs)} limit 1) as ${due}, ${kind.clock?.(store) ?? store.dialect.nowMs} as ${now}`
+    })
+    const [row = {}] = await store.read(replanned(sql`select ${sql.join(probes)}`))
+    for (const [i, kind] of this.#kinds.entries()) {
+      if ('sweep' in kind || kind.afterMs === undefined || store.dialect.name !== 'postgres') continue
+      const highestMs = Number(row[`now${i}`]) - kind.afterMs - heldMs - FLOOR_MARGIN_MS
+      this.#floors.set(kind, Math.min(highestMs, Number(row[`due${i}`] ?? highestMs)))
+    }
+    return this.#kinds.filter((_, i) => row[`due${i}`] !== null)
+  }
+
+  #expired(kind: Expiry, heldMs: number): Sql {
+    const store = this.#store
+    const [order, floorMs] = [sql.raw(kind.order), this.#floors.get(kind)]
+    // The subquery reads the clock once, so that the index can be used. `+ 0` removes the affinity of a cast, with
+    // which SQLite would scan the index of an expression.
+    const nowMs = sql`(select ${kind.clock?.(store) ?? store.dialect.nowMs} + 0)`
+    const conditions = kind.where === undefined ? [] : [kind.where(nowMs, store)]
+    if (kind.afterMs !== undefined) conditions.push(sql`${order} < ${nowMs} - ${kind.afterMs + heldMs}`)
+    // The planner takes a plain range for narrow, and would read and sort a whole backlog for each batch.
+    if (floorMs !== undefined) conditions.push(sql`(${order}, 0) >= (${floorMs}, 0)`)
+    return sql`${store.table(kind.table)} as expired where ${sql.join(conditions, ' and ')} order by ${order}`
+  }
 }
 
 /** With a join on the key, PostgreSQL could scan the table. */

@@ -1,7 +1,8 @@
 /** The SQL statements for the table `replica_member`. */
 
 import { HoldfastError } from '../../core/errors/errors.ts'
-import { sql } from '../../store/sql/sql.ts'
+import { FOREVER_MS } from '../../core/validation/option-schemas.ts'
+import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import type { ReplicaId, VersionVector } from '../crdt/index.ts'
 
@@ -60,16 +61,26 @@ export interface Membership {
   readonly members: readonly ReplicaId[]
 }
 
-/** Stores the settings of a replica that starts, for tools and for processes that only write. */
+/**
+ * Stores the settings of a replica that starts, for tools, for processes that only write, and for the cleanup.
+ * Without `maxAgeMs`, no deleted record is pruned.
+ */
 export async function storeSettings(
   tx: Transaction,
   { set, members }: Membership,
   usesBroker: boolean,
+  maxAgeMs: number | undefined,
 ): Promise<void> {
   await tx.execute(
     sql`update ${tx.store.table('replica_member')}
-      set settings = ${JSON.stringify({ set, members })}, uses_broker = ${Number(usesBroker)} where is_self = 1`,
+      set settings = ${JSON.stringify({ set, members })}, uses_broker = ${Number(usesBroker)},
+        max_age_ms = ${maxAgeMs === undefined ? null : Math.ceil(Math.min(maxAgeMs, FOREVER_MS))} where is_self = 1`,
   )
+}
+
+/** The `maxMessageAgeMs` with which the replica was last started, or null. */
+export function storedMaxAgeMs({ table }: Store): Sql {
+  return sql`(select max_age_ms from ${table('replica_member')} where is_self = 1)`
 }
 
 /** Returns the stored settings, or undefined if the store is not a replica. */

@@ -1,10 +1,12 @@
 import { checkSchema } from '../../core/validation/standard-schema.ts'
+import { sql } from '../../store/sql/sql.ts'
 import type { Transaction } from '../../store/store.ts'
 import { checkDrift } from '../crdt/hybrid-clock.ts'
 import { decodeHlcTimestamp, type HlcTimestamp } from '../crdt/index.ts'
 import type { Collection } from './collection.ts'
-import { readFloors } from './members.ts'
+import { readFloors, storedMaxAgeMs } from './members.ts'
 import { decodeRecordValue } from './policy.ts'
+import { PRUNE_MARGIN_MS } from './prune.ts'
 import { changeRecord } from './record-rows.ts'
 import { mergeRecords, type RecordId, type RecordState, recordState } from './record-state.ts'
 import type { ResolvedReplica } from './replica-options.ts'
@@ -52,7 +54,7 @@ export async function mergeIncoming(
   const before = await changeRecord(tx, record, async (ours) => {
     after = undefined
     kind = 'known'
-    if (ours === undefined && isTooOld(tx, incoming)) {
+    if (ours === undefined && (await isTooOld(tx, incoming))) {
       kind = 'too-old'
       return undefined
     }
@@ -67,8 +69,16 @@ export async function mergeIncoming(
   return { kind }
 }
 
-function isTooOld(tx: Transaction, { oldest }: IncomingState): boolean {
-  return oldest !== undefined && tx.store.clock.now() - oldest.at.wallMs > oldest.maxAgeMs
+async function isTooOld(tx: Transaction, { oldest }: IncomingState): Promise<boolean> {
+  if (oldest === undefined) return false
+  const ageMs = tx.store.clock.now() - oldest.at.wallMs
+  if (ageMs > oldest.maxAgeMs) return true
+  // A process that started later may have stored a shorter age. No tombstone goes within the margin.
+  return (
+    ageMs > PRUNE_MARGIN_MS / 2 &&
+    (await tx.query(sql`select 1 as found where ${storedMaxAgeMs(tx.store)} < ${Math.floor(ageMs)}`)).length >
+      0
+  )
 }
 
 async function checkVersions(

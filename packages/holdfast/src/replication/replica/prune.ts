@@ -3,92 +3,71 @@
  *
  * If a tombstone were pruned too early, a late message or a pull from an outdated member would restore the
  * record. A tombstone therefore stays until every member has pulled it, and all earlier messages are older
- * than `maxMessageAgeMs`. Such old messages cannot create a record (see merge-incoming.ts).
+ * than `maxMessageAgeMs`. Such old messages cannot create a record (see merge-incoming.ts). If that option has
+ * changed since the deletion, the longer value counts.
  *
  * Pruning also deletes the record's version vector. If a new record with the same key reused a count, members
  * that still have the tombstone would discard the new write. The store therefore keeps the highest pruned
  * count of each member, its *floor*, and new writes use higher counts.
  */
 
-import { sql } from '../../store/sql/sql.ts'
+import type { Expiry } from '../../primitives/worker/expiry.ts'
+import { replanned } from '../../store/sql/replanned.ts'
+import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
-import { emptyVector, mergeVectors, type ReplicaId, type VersionVector } from '../crdt/index.ts'
-import { deleteFutureInstants, raiseFloors, readMembership, readPeers } from './members.ts'
+import { mergeVectors } from '../crdt/version-vector.ts'
+import { raiseFloors, storedMaxAgeMs } from './members.ts'
 import { decodeContextColumn } from './record-rows.ts'
-import type { ResolvedReplica } from './replica-options.ts'
-
-interface Pruned {
-  readonly tombstones: number
-}
 
 /**
  * Deleted records are kept for this additional time, as a safety margin. It must exceed the longest
  * transaction and the allowed clock drift between members.
  */
 export const PRUNE_MARGIN_MS = 600_000
-const BATCH = 500
 
 /**
- * Returns the cutoff time for tombstones, on the store's clock. Older tombstones can be pruned. Returns
- * undefined if the time of a member's last pull is unknown.
- *
- * Also returns undefined if there is no other member. A replica without peers merges messages of any age (see
- * running.ts), so a late message could restore a pruned record.
+ * The cutoff time for tombstones, on the store's clock: shortly before the oldest pull of another member. It is null
+ * if the time of a member's last pull is unknown or in the future, and if the replica has no peers. Such a replica
+ * merges messages of any age (see running.ts), so a late message could restore a pruned record.
  */
-export function pruneBefore(
-  peers: readonly { readonly replica: ReplicaId; readonly hasOursAtMs: number | null }[],
-  { members, id, maxMessageAgeMs }: { members: readonly ReplicaId[]; id: ReplicaId; maxMessageAgeMs: number },
-): number | undefined {
-  const instants = members
-    .filter((member) => member !== id)
-    .map((member) => peers.find(({ replica }) => replica === member)?.hasOursAtMs ?? null)
-  if (instants.length === 0 || instants.some((at) => at === null)) return undefined
-  return Math.min(...(instants as number[])) - maxMessageAgeMs - PRUNE_MARGIN_MS
+function pruneBefore(store: Store): Sql {
+  const { table, dialect } = store
+  const listed =
+    dialect.name === 'postgres'
+      ? sql`json_array_elements_text(own.settings::json -> 'members')`
+      : sql`json_each(own.settings, '$.members')`
+  return sql`(select case when count(peer.has_ours_at_ms) = count(*) then min(peer.has_ours_at_ms) - ${PRUNE_MARGIN_MS} end
+    from ${table('replica_member')} as own cross join ${listed} as listed
+    left join ${table('replica_member')} as peer on peer.replica = listed.value and peer.has_ours_at_ms <= ${dialect.nowMs}
+    where own.is_self = 1 and own.max_age_ms is not null and listed.value <> own.replica)`
 }
 
-/** Prunes old tombstones in batches. */
-export async function prune(
-  store: Store,
-  { members, id }: ResolvedReplica,
-  given: {
-    readonly maxMessageAgeMs: number
-    readonly signal?: AbortSignal
-  },
-): Promise<Pruned> {
-  const { maxMessageAgeMs, signal } = given
-  await deleteFutureInstants(store)
-  // During a deploy, a newer process may have added a member that this one does not know.
-  const all = [...members, ...((await readMembership(store))?.members ?? [])]
-  const beforeMs = pruneBefore(await readPeers(store), { members: all, id, maxMessageAgeMs })
-  let tombstones = 0
-  for (let deleted = BATCH; beforeMs !== undefined && deleted === BATCH; tombstones += deleted) {
-    deleted = await store.transaction((tx) => pruneBatch(tx, beforeMs), {
-      isolation: 'read-committed',
-      ...(signal && { signal }),
-    })
-  }
-  return { tombstones }
+export const tombstoneExpiry: Expiry = {
+  table: 'replica_record',
+  key: 'collection, record_key',
+  where: (beforeMs, store) => sql`dead = 1 and changed_at_ms + ${storedMaxAgeMs(store)} < ${beforeMs}`,
+  order: 'changed_at_ms + retention_ms',
+  afterMs: 0,
+  clock: pruneBefore,
+  remove: pruneBatch,
 }
 
 /**
  * Deletes a batch of tombstones and raises `count_floor` in the same transaction. Rows locked by a writer are
  * skipped. A later writer waits for this transaction, so it sees the new `count_floor`.
  */
-async function pruneBatch(tx: Transaction, beforeMs: number): Promise<number> {
-  const { store } = tx
-  const { dialect } = store
-  const table = store.table('replica_record')
+async function pruneBatch(tx: Transaction, from: Sql): Promise<number> {
+  const table = tx.store.table('replica_record')
   const rows = await tx.query<{ collection: string; record_key: string; vector: string }>(
-    sql`select collection, record_key, vector from ${table} where dead = 1 and changed_at_ms < ${beforeMs}
-      order by changed_at_ms limit ${BATCH}${dialect.forUpdate(dialect.skipLocked ? { skipLocked: true } : {})}`,
+    replanned(sql`select collection, record_key, vector from ${from}`),
   )
-  let pruned: VersionVector = emptyVector
-  for (const { collection, record_key, vector } of rows) {
-    pruned = mergeVectors(pruned, decodeContextColumn(vector))
-    await tx.execute(
-      sql`delete from ${table} where collection = ${collection} and record_key = ${record_key}`,
-    )
-  }
-  await raiseFloors(tx, pruned)
+  if (rows.length === 0) return 0
+  const key = [
+    { name: 'collection', type: 'text' },
+    { name: 'record_key', type: 'text' },
+  ] as const
+  const keys = rows.map((row) => [row.collection, row.record_key])
+  await tx.execute(replanned(tx.store.dialect.deleteRows(table, sql`true`, key, keys)))
+  await raiseFloors(tx, rows.map(({ vector }) => decodeContextColumn(vector)).reduce(mergeVectors))
   return rows.length
 }

@@ -1,9 +1,10 @@
 /** The SQL statements for the table `replica_record`. */
 
 import { HoldfastError } from '../../core/errors/errors.ts'
-import { sql } from '../../store/sql/sql.ts'
+import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { decodeVector, encodeVector, type VersionVector } from '../crdt/index.ts'
+import { storedMaxAgeMs } from './members.ts'
 import { digestOf, isTombstone, type RecordId, type RecordState, recordState } from './record-state.ts'
 
 interface RecordRow {
@@ -66,7 +67,7 @@ async function updateRecord(tx: Transaction, record: RecordId, state: RecordStat
   await tx.execute(
     sql`update ${tx.store.table('replica_record')}
       set vector = ${vector}, siblings = ${siblings}, dead = ${dead}, bucket = ${bucket}, digest = ${digest},
-        changed_at_ms = ${tx.store.dialect.nowMs}
+        changed_at_ms = ${tx.store.dialect.nowMs}, retention_ms = ${retentionOf(tx.store, state)}
       where collection = ${record.collection} and record_key = ${record.key}`,
   )
 }
@@ -77,12 +78,26 @@ async function insertRecord(tx: Transaction, record: RecordId, state: RecordStat
   const changed = await tx.execute(
     dialect.insertSelect(
       tx.store.table('replica_record'),
-      ['collection', 'record_key', 'vector', 'siblings', 'dead', 'bucket', 'digest', 'changed_at_ms'],
-      sql`select ${record.collection}, ${record.key}, ${vector}, ${siblings}, ${dead}, ${bucket}, ${digest}, ${dialect.nowMs} where 1 = 1`,
+      [
+        'collection',
+        'record_key',
+        'vector',
+        'siblings',
+        'dead',
+        'bucket',
+        'digest',
+        'changed_at_ms',
+        'retention_ms',
+      ],
+      sql`select ${record.collection}, ${record.key}, ${vector}, ${siblings}, ${dead}, ${bucket}, ${digest}, ${dialect.nowMs}, ${retentionOf(tx.store, state)} where 1 = 1`,
       { skipExisting: '(collection, record_key)' },
     ),
   )
   return changed === 1
+}
+
+function retentionOf(store: Store, state: RecordState): Sql {
+  return isTombstone(state) ? sql`coalesce(${storedMaxAgeMs(store)}, 0)` : sql`0`
 }
 
 function encodeRow(record: RecordId, state: RecordState) {

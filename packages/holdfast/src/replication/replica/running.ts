@@ -17,10 +17,9 @@ import { backgroundGroup } from '../../primitives/worker/group.ts'
 import type { Health } from '../../primitives/worker/health.ts'
 import { runTogether } from '../../primitives/worker/run-together.ts'
 import type { ReplicaId } from '../crdt/index.ts'
-import { readMembership, storeSettings } from './members.ts'
+import { deleteFutureInstants, readMembership, storeSettings } from './members.ts'
 import { encodeReplicaMessage, topicOf } from './message.ts'
 import type { PeerLink } from './peer-link.ts'
-import { prune } from './prune.ts'
 import { type PullReport, pull } from './pull.ts'
 import type { LocalReplica } from './replica.ts'
 import type { ResolvedReplication } from './replication-options.ts'
@@ -32,7 +31,7 @@ export interface RunningStats {
   readonly pullsFailed: number
 }
 
-/** Sends and receives changes, pulls from peers, and prunes. Opens its own broker, and closes it in `stop`. */
+/** Sends and receives changes, and pulls from peers. Opens its own broker, and closes it in `stop`. */
 export class RunningReplica implements Background {
   /** Resolves when the relay and the consumer are ready, even if no peer is reachable. */
   readonly ready: Promise<void>
@@ -136,7 +135,7 @@ export class RunningReplica implements Background {
     await store.transaction(
       async (tx) => {
         await this.#replica.identify(tx)
-        await storeSettings(tx, options, this.#broker !== undefined)
+        await storeSettings(tx, options, this.#broker !== undefined, this.#maxAgeMs)
       },
       { signal: life.stopping, timeoutMs: START_TIMEOUT_MS },
     )
@@ -145,7 +144,7 @@ export class RunningReplica implements Background {
     const tasks = Object.keys(peers).map((peer) =>
       periodic(`pull from ${peer}`, pullIntervalMs, (signal) => this.#pull(peer, signal)),
     )
-    tasks.push(periodic('prune records', pruneIntervalMs, (signal) => this.#prune(signal)))
+    tasks.push(periodic('discard future times', pruneIntervalMs, () => deleteFutureInstants(store)))
     if (broker !== undefined) {
       const messages = this.#startMessages(broker)
       tasks.push(
@@ -159,11 +158,9 @@ export class RunningReplica implements Background {
 
   #startMessages(broker: Broker): Background {
     const { set, id } = this.#replica.options
-    const { concurrency, ttlMs, peers, maxMessageAgeMs } = this.#given
+    const { concurrency, ttlMs } = this.#given
     const { store } = this.#replica
     const log = withInfoAsDebug(this.#replica.options.log)
-    // If no peers are configured, deleted records are never pruned, so a message of any age can be merged.
-    const maxAgeMs = Object.keys(peers).length > 0 ? maxMessageAgeMs : undefined
     const relay = this.#startRelay(broker)
     const consumer = createConsumer(store, {
       ...defaultsOf(ConsumerOptions),
@@ -176,7 +173,7 @@ export class RunningReplica implements Background {
       concurrency,
       ttlMs,
       log,
-      handler: (tx, message) => this.#replica.receive(tx, message.payload, maxAgeMs),
+      handler: (tx, message) => this.#replica.receive(tx, message.payload, this.#maxAgeMs),
     })
     consumer.start()
     this.#relay = relay
@@ -215,10 +212,9 @@ export class RunningReplica implements Background {
     while (await isLeft()) await store.clock.sleep(200, signal)
   }
 
-  #prune(signal: AbortSignal): Promise<unknown> {
-    const { maxMessageAgeMs } = this.#given
-    const { store, options } = this.#replica
-    return prune(store, options, { maxMessageAgeMs, signal })
+  /** If no peers are configured, deleted records are never pruned, so a message of any age can be merged. */
+  get #maxAgeMs(): number | undefined {
+    return Object.keys(this.#given.peers).length > 0 ? this.#given.maxMessageAgeMs : undefined
   }
 }
 

@@ -1,6 +1,5 @@
 import type { Expiry } from '../../primitives/worker/expiry.ts'
 import type { Ddl } from '../../store/migrations/ddl.ts'
-import { sql } from '../../store/sql/sql.ts'
 
 export const CONFLICT_RETENTION_MS = 30 * 86_400_000
 
@@ -10,9 +9,10 @@ export const CONFLICT_RETENTION_MS = 30 * 86_400_000
  * `replica_record` has one row per record. A deleted record has `dead` = 1 until its row is pruned.
  * - `vector`, `siblings`: the context and the current versions
  * - `bucket`, `digest`: the hashes that pulls compare (see `digestOf`)
+ * - `retention_ms`: of a deleted record, the replica's `max_age_ms` at the deletion
  *
  * `replica_member` has one row per member.
- * - `settings`, `uses_broker`: only in this store's own row (see `storeSettings`)
+ * - `settings`, `uses_broker`, `max_age_ms`: only in this store's own row (see `storeSettings`)
  * - `count_floor`: the member's highest count in any record that this store has pruned
  * - `heard_at_ms`: the last contact with the member
  * - `pulled_at_ms`: the start of our last complete pull from the member
@@ -32,15 +32,17 @@ export const replicaTables: Ddl = ({ table, index }, { bigint, clustered }) => [
   bucket integer not null,
   digest ${bigint} not null,
   changed_at_ms ${bigint} not null,
+  retention_ms ${bigint} not null default 0,
   primary key (collection, record_key)
 )`,
   `create index ${index('replica_record_bucket')} on ${table('replica_record')} (bucket, collection, record_key, digest)`,
-  `create index ${index('replica_record_dead')} on ${table('replica_record')} (changed_at_ms) where dead = 1`,
+  `create index ${index('replica_record_dead')} on ${table('replica_record')} ((changed_at_ms + retention_ms)) where dead = 1`,
   `create table ${table('replica_member')} (
   replica text primary key,
   is_self integer not null default 0,
   settings text,
   uses_broker integer,
+  max_age_ms ${bigint},
   count_floor ${bigint} not null default 0,
   heard_at_ms ${bigint},
   pulled_at_ms ${bigint},
@@ -69,13 +71,13 @@ export const replicaExpiries: readonly Expiry[] = [
   {
     table: 'replica_conflict',
     key: 'id',
-    where: (nowMs) => sql`at_ms + retention_ms < ${nowMs}`,
     order: 'at_ms + retention_ms',
+    afterMs: 0,
   },
   {
     table: 'replica_ack',
     key: 'change_id, replica',
-    where: (nowMs) => sql`at_ms < ${nowMs} - 86400000`,
     order: 'at_ms',
+    afterMs: 86_400_000,
   },
 ]

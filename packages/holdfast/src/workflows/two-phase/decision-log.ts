@@ -130,6 +130,9 @@ export async function readDecision(tx: Transaction, id: string): Promise<Decisio
   return row?.decision
 }
 
+/** An abort decision must outlive its paused coordinator, whose timeout is not known here. */
+const MIN_ABORT_RETENTION_MS = 7 * 86_400_000
+
 /**
  * Inserts an abort decision unless a decision exists, and returns the stored decision. Waits if another
  * transaction is inserting a decision. `first` is true if this call made the decision.
@@ -143,7 +146,8 @@ export async function decideAbort(
   return store.transaction(
     async (tx) => {
       const { dialect, table } = store
-      const select = decisionRow(store, 'abort', row, dialect.nowMs, dialect.nowMs)
+      const retentionMs = Math.max(row.retentionMs, MIN_ABORT_RETENTION_MS)
+      const select = decisionRow(store, 'abort', { ...row, retentionMs }, dialect.nowMs, dialect.nowMs)
       // If the conflicting row is deleted before the read, insert again instead of guessing the decision.
       for (;;) {
         const inserted = await tx.execute(
@@ -196,7 +200,7 @@ export function listFinishedCommits(
 ): Promise<DecisionRow[]> {
   return selectDecisions(
     store,
-    sql`${isFinished(log, 'commit')} and (begun_at_ms, id) < (${before.begunAtMs}, ${before.id})
+    sql`${isFinishedCommit(log)} and (begun_at_ms, id) < (${before.begunAtMs}, ${before.id})
       order by begun_at_ms desc, id desc limit ${limit}`,
     limits,
   )
@@ -331,7 +335,7 @@ export async function readOldest(
   const oldest = sql`select min(begun_at_ms) from ${store.table('two_phase')}`
   const [row] = await readUrgently<{ now_ms: Time; finished_ms: Time | null; open_ms: Time | null }>(
     store,
-    sql`select ${store.dialect.nowMs} as now_ms, (${oldest} where ${isFinished(log, 'commit')}) as finished_ms,
+    sql`select ${store.dialect.nowMs} as now_ms, (${oldest} where ${isFinishedCommit(log)}) as finished_ms,
       (${oldest} where log = ${log} and finished_at_ms is null and lost_in is null) as open_ms`,
     limits,
   )
@@ -351,7 +355,7 @@ export async function readFirstKept(
 ): Promise<number> {
   const [row] = await readUrgently<{ begun_at_ms: Time }>(
     store,
-    sql`select begun_at_ms from ${store.table('two_phase')} where ${isFinished(log, 'commit')} and begun_at_ms < ${untilMs}
+    sql`select begun_at_ms from ${store.table('two_phase')} where ${isFinishedCommit(log)} and begun_at_ms < ${untilMs}
       and begun_at_ms + retention_ms > (select ${store.dialect.nowMs}) order by begun_at_ms limit 1`,
     limits,
   )
@@ -369,28 +373,13 @@ export async function deleteCommits(
     await tx.execute(sql`update ${store.table('two_phase_log')} set pruned_before_ms = ${beforeMs}
       where id = ${log} and pruned_before_ms < ${beforeMs}`)
     await tx.execute(
-      sql`delete from ${store.table('two_phase')} where ${isFinished(log, 'commit')} and begun_at_ms < ${beforeMs}`,
+      sql`delete from ${store.table('two_phase')} where ${isFinishedCommit(log)} and begun_at_ms < ${beforeMs}`,
     )
   }, definedLimits(limits))
 }
 
-/**
- * Deletes expired abort decisions older than `minAgeMs`. This is safe, because the deadline for inserting
- * a commit decision has passed by then.
- */
-export async function deleteAborts(
-  store: Store,
-  log: string,
-  minAgeMs: number,
-  limits: LogRequestLimits,
-): Promise<void> {
-  const statement = sql`delete from ${store.table('two_phase')} where ${isFinished(log, 'abort')}
-    and begun_at_ms < (select ${store.dialect.nowMs} - ${minAgeMs}) and begun_at_ms + retention_ms < ${store.dialect.nowMs}`
-  await store.transaction((tx) => tx.execute(statement), definedLimits(limits))
-}
-
-function isFinished(log: string, decision: Decision): Sql {
-  return sql`log = ${log} and decision = ${decision} and finished_at_ms is not null`
+function isFinishedCommit(log: string): Sql {
+  return sql`log = ${log} and decision = 'commit' and finished_at_ms is not null`
 }
 
 /** The application's pool may be blocked by the locks of a prepared transaction, so the read is urgent. */

@@ -1,21 +1,12 @@
-/** Deletes old decisions and receipts. Nothing is deleted before it was compared once more (verify.ts). */
+/** Deletes old commits and receipts. Nothing is deleted before it was compared once more (verify.ts). */
 import type { Store } from '../../store/store.ts'
-import {
-  deleteAborts,
-  deleteCommits,
-  type LogRequestLimits,
-  readFirstKept,
-  readOldest,
-} from './decision-log.ts'
+import { deleteCommits, type LogRequestLimits, readFirstKept, readOldest } from './decision-log.ts'
 import { RETENTION_MS } from './options.ts'
 import { pruneReceipts } from './receipts.ts'
 import { verifyFinished, type Witness } from './verify.ts'
 
 /** One step deletes the transactions of this much time, so that a backlog never needs a long statement. */
 const STEP_MS = 60_000
-
-/** An abort decision must outlive its paused coordinator, whose timeout is not known here. */
-const MIN_ABORT_RETENTION_MS = 7 * 86_400_000
 
 /** `witnesses` must cover all participants. `keepFromMs` protects the decisions of prepared branches. */
 export async function prune(
@@ -24,7 +15,6 @@ export async function prune(
   keepFromMs: number,
 ): Promise<void> {
   const { logStore, logId } = context
-  await deleteAborts(logStore, logId, MIN_ABORT_RETENTION_MS, context)
   for (;;) {
     const { nowMs, finishedMs, openMs } = await readOldest(logStore, logId, context)
     // An open decision still needs its receipts.

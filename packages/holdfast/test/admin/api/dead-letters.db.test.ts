@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { freshStore, inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { cleanUp } from '../../../src/admin/tables/cleanup.ts'
+import { createCleanup } from '../../../src/admin/tables/cleanup.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { holdfast } from '../../cli/run.ts'
 import { adminOf } from '../on-store.ts'
@@ -164,7 +164,7 @@ describe.each(inThisRun(storeKinds))('operations on dead letters on %s', (kind) 
       }),
     ).toEqual(['failed'])
     await store.execute('update holdfast_audit set at_ms = 1')
-    await cleanUp(store, new AbortController().signal)
+    await createCleanup(store).run()
     await holdfast(['dead-letters', 'purge', '--all', '--store', kind === 'sqlite' ? `sqlite:${at}` : at], {
       USER: 'bob',
     })

@@ -7,10 +7,11 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { silentLog } from 'holdfast'
 import type { StoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
+import { createCleanup } from '../../../src/admin/tables/cleanup.ts'
 import { seededRandom } from '../../../src/api/testing/index.ts'
 import { consoleLog, toLog } from '../../../src/core/diagnostics/log.ts'
-import { storeSettings } from '../../../src/replication/replica/members.ts'
-import { PRUNE_MARGIN_MS, prune } from '../../../src/replication/replica/prune.ts'
+import { identify, storeSettings } from '../../../src/replication/replica/members.ts'
+import { PRUNE_MARGIN_MS } from '../../../src/replication/replica/prune.ts'
 import { pull } from '../../../src/replication/replica/pull.ts'
 import { resolveReplicaOptions } from '../../../src/replication/replica/replica-options.ts'
 import { expectedReading, Model, type Op } from './model.ts'
@@ -32,7 +33,12 @@ export async function runMembershipCampaign({ seed, operations }: { seed: number
   /** Deploys the current list of members everywhere. */
   async function deploy(): Promise<void> {
     sites = [...stores].map(([id, opened]) => siteOf(id, opened, [...stores.keys()]))
-    for (const site of sites) await site.store.transaction((tx) => storeSettings(tx, optionsOf(site), false))
+    // No messages are in flight, so a tombstone can go as soon as all members have pulled it.
+    for (const site of sites)
+      await site.store.transaction(async (tx) => {
+        await identify(tx, optionsOf(site))
+        await storeSettings(tx, optionsOf(site), false, -PRUNE_MARGIN_MS)
+      })
   }
   async function join(): Promise<void> {
     stores.set(`m${++counts.joined}`, await freshStore('sqlite'))
@@ -86,9 +92,9 @@ export async function runMembershipCampaign({ seed, operations }: { seed: number
       if (choice < 0.35) await write(site, other, `${site.id}-${i}`)
       else if (choice < 0.8) await pullFrom(other, site)
       else if (choice < 0.96) {
-        // No messages are in flight, so a tombstone can go as soon as all members have pulled it.
-        const ages = { maxMessageAgeMs: -PRUNE_MARGIN_MS }
-        counts.pruned += (await prune(site.store, optionsOf(site), ages)).tombstones
+        counts.pruned += (await site.replica.status()).tombstones
+        await createCleanup(site.store).run()
+        counts.pruned -= (await site.replica.status()).tombstones
       } else if (sites.length < 4) await join()
       else await lose(site)
     }

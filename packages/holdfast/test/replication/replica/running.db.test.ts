@@ -3,10 +3,9 @@ import { describe, expect, it } from 'vitest'
 import { startReplication } from '../../../../../test/support/on-store.ts'
 import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
-import { cleanUp } from '../../../src/admin/tables/cleanup.ts'
+import { createCleanup } from '../../../src/admin/tables/cleanup.ts'
 import { memoryBroker } from '../../../src/api/testing/index.ts'
 import { decodeContext, encodeContext } from '../../../src/replication/replica/context.ts'
-import { PRUNE_MARGIN_MS, pruneBefore } from '../../../src/replication/replica/prune.ts'
 import { openSite, type Site } from './world.ts'
 
 const links = (...sites: readonly Site[]) => Object.fromEntries(sites.map((site) => [site.id, site.link]))
@@ -130,7 +129,7 @@ describe.each(inThisRun(storeKinds))('a running replica on %s', (kind) => {
     await berlin.store.execute(
       `insert into holdfast_replica_ack values ${rows}, ('c0', 'oslo', ${Date.now()})`,
     )
-    while (await cleanUp(berlin.store, new AbortController().signal));
+    while (await createCleanup(berlin.store).run());
     await expect
       .poll(() => berlin.store.read('select replica from holdfast_replica_ack'))
       .toEqual([{ replica: 'oslo' }])
@@ -155,8 +154,10 @@ describe.each(inThisRun(storeKinds))('a running replica on %s', (kind) => {
       await store.execute('update holdfast_replica_record set changed_at_ms = 1')
       for (const from of ['oslo', 'paris'])
         await replica.answer({ v: 1, set: 'default', from, ask: 'pulled', atMs: Date.now() - 60_000 })
-      await using _running = startReplication(replica, { peers: links(oslo) })
-      await until(async () => (await replica.status()).tombstones === 0)
+      await using running = startReplication(replica, { peers: links(oslo) })
+      await running.ready
+      await createCleanup(store).run()
+      expect(await replica.status()).toMatchObject({ tombstones: 0 })
       await expect(put(context)).rejects.toMatchObject({ code: 'REPLICA_STALE_CONTEXT' })
       const absent = await replica.get(name, 'k')
       expect(absent.exists).toBe(false)
@@ -194,16 +195,21 @@ describe.each(inThisRun(storeKinds))('a running replica on %s', (kind) => {
     await using pruning = startReplication(berlin.replica, {
       peers: links(oslo),
       pullIntervalMs: 2_000_000,
-      pruneIntervalMs: 20,
     })
     await using fromOslo = start(oslo, berlin)
     await fromOslo.pull('berlin')
     await sleep(2)
     await pruning.pull('oslo')
+    await pruning.ready
+    // The missing pull of a former member does not count.
+    await berlin.store.execute("insert into holdfast_replica_member (replica) values ('rome')")
+    const cleanup = createCleanup(berlin.store)
+    await cleanup.run()
     expect(await berlin.replica.status()).toMatchObject({ tombstones: 1 })
     await using fromParis = start(paris, berlin)
     await fromParis.pull('berlin')
-    await until(async () => (await berlin.replica.status()).tombstones === 0)
+    await cleanup.run()
+    expect(await berlin.replica.status()).toMatchObject({ tombstones: 0 })
     expect(pruning.stats().pullsFailed).toBe(0)
     // The other members still have the tombstone, but it does not travel back.
     expect(await pruning.pull('oslo')).toMatchObject({ differing: 1, merged: 0 })
@@ -212,7 +218,8 @@ describe.each(inThisRun(storeKinds))('a running replica on %s', (kind) => {
       ...(old as object),
       at: `${(Date.now() - 90_000_000).toString(16).padStart(12, '0')}-0000-berlin`,
     }
-    expect(await berlin.receive({ ...late, from: 'paris' }, 86_400_000)).toBe('too-old')
+    for (const ownMaxAgeMs of [86_400_000, 864_000_000])
+      expect(await berlin.receive({ ...late, from: 'paris' }, ownMaxAgeMs)).toBe('too-old')
     expect((await berlin.replica.get('cart', 'k')).exists).toBe(false)
 
     // The new write's counter is higher than the counters of all pruned writes. Replicas that still have the
@@ -220,37 +227,5 @@ describe.each(inThisRun(storeKinds))('a running replica on %s', (kind) => {
     await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k', ['new']))
     await fromOslo.pull('berlin')
     expect((await oslo.replica.get('cart', 'k')).values).toEqual([['new']])
-  })
-})
-
-describe('pruneBefore', () => {
-  const members = ['a', 'b', 'c']
-  it.each([
-    [[], undefined],
-    [[{ replica: 'b', hasOursAtMs: 5_000_000 }], undefined],
-    [
-      [
-        { replica: 'b', hasOursAtMs: 5_000_000 },
-        { replica: 'c', hasOursAtMs: null },
-      ],
-      undefined,
-    ],
-    [
-      [
-        { replica: 'b', hasOursAtMs: 5_000_000 },
-        { replica: 'c', hasOursAtMs: 4_000_000 },
-      ],
-      3_999_000 - PRUNE_MARGIN_MS,
-    ],
-    [
-      [
-        { replica: 'b', hasOursAtMs: 5 },
-        { replica: 'c', hasOursAtMs: 9 },
-        { replica: 'x', hasOursAtMs: null },
-      ],
-      -995 - PRUNE_MARGIN_MS,
-    ],
-  ])('for peers %j returns %s', (peers, before) => {
-    expect(pruneBefore(peers, { members, id: 'a', maxMessageAgeMs: 1_000 })).toBe(before)
   })
 })

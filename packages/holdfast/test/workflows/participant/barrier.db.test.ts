@@ -3,7 +3,7 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import type { StoreAt } from '../../../../../test/support/store-at.ts'
 import { inThisRun } from '../../../../../test/support/stores.ts'
-import { cleanUp } from '../../../src/admin/tables/cleanup.ts'
+import { createCleanup } from '../../../src/admin/tables/cleanup.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
@@ -282,7 +282,7 @@ describe.each(inThisRun(stores))('on $name', ({ open }) => {
   async function prune(): Promise<number> {
     const count = async () => (await opened.store.read('select 1 from holdfast_idempotency_record')).length
     const before = await count()
-    await cleanUp(opened.store, new AbortController().signal)
+    await createCleanup(opened.store).run()
     return before - (await count())
   }
 

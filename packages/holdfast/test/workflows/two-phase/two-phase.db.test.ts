@@ -7,6 +7,7 @@ import { freshDatabase, freshPool } from '../../../../../test/support/postgres.t
 import { openSqlite } from '../../../../../test/support/sqlite.ts'
 import { postgres, sqlite } from '../../../../../test/support/store-engines.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { createCleanup } from '../../../src/admin/tables/cleanup.ts'
 import { migrations } from '../../../src/admin/tables/index.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
 import { createTwoPhase } from '../../../src/api/two-phase.ts'
@@ -279,6 +280,7 @@ it('prunes an abort decision only after a week', async () => {
     await world.log.execute(sql`update holdfast_two_phase set begun_at_ms = begun_at_ms - ${agedMs}`)
     const twoPhase = world.coordinator({ retentionMs: 3_600_000 })
     await twoPhase.recover()
+    await createCleanup(world.log).run()
     return (await twoPhase.decisions({ finished: true })).map(({ decision }) => decision)
   }
   expect(await left(7 * 86_400_000 - 600_000)).toEqual(['abort'])

@@ -50,8 +50,9 @@ export const auditExpiries = Object.entries({ planned: PLAN_MS, running: KEPT_MS
   ([state, keptMs]): Expiry => ({
     table: 'audit',
     key: 'id',
-    where: (nowMs) => sql`state = ${state} and at_ms < ${nowMs} - ${keptMs}`,
+    where: () => sql`state = ${state}`,
     order: 'at_ms',
+    afterMs: keptMs,
   }),
 )
 

@@ -45,6 +45,6 @@ function isCurrent({ dialect }: Store, { perMs }: Rate): Sql {
 export const windowExpiry: Expiry = {
   table: 'saga_flow',
   key: 'flow_key',
-  where: (nowMs) => sql`window_at_ms + window_ms < ${nowMs}`,
   order: 'window_at_ms + window_ms',
+  afterMs: 0,
 }

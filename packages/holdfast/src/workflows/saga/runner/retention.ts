@@ -1,5 +1,5 @@
 import { barrierExpiry } from '../../../primitives/idempotency/tables.ts'
-import { deleteExpired, type Expiry } from '../../../primitives/worker/expiry.ts'
+import { Cleanup, type Expiry } from '../../../primitives/worker/expiry.ts'
 import { replanned } from '../../../store/sql/replanned.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../../store/store.ts'
@@ -10,8 +10,9 @@ import { SAGA_EXPIRES } from '../journal/tables.ts'
 export const sagaExpiry: Expiry = {
   table: 'saga',
   key: 'id',
-  where: (nowMs) => sql`${sql.raw(`${SAGA_EXPIRES} is not null and ${SAGA_EXPIRES}`)} < ${nowMs}`,
+  where: () => sql.raw(`${SAGA_EXPIRES} is not null`),
   order: SAGA_EXPIRES,
+  afterMs: 0,
   async remove(tx, from) {
     const rows = await tx.query<EndedSaga & { is_needed: unknown }>(
       replanned(
@@ -41,17 +42,25 @@ async function postpone(tx: Transaction, ids: readonly string[]): Promise<void> 
 }
 
 /**
- * Deletes one batch of expired rows from each barrier of `sagas`, and returns true if a batch was full. Adds the
+ * Returns the cleanup of the barriers of `sagas`, which may be in other databases. To each lifetime, it adds the
  * age of the oldest unfinished saga, because unfinished sagas still need their rows. Without its row, a step
  * would not be compensated. The workers of the barrier's own database cannot know that age.
  */
-export async function pruneBarriers(
-  store: Store,
-  sagas: readonly AnySaga[],
-  signal?: AbortSignal,
-): Promise<boolean> {
-  const stores = new Set(sagas.flatMap(barrierStoresOf))
-  if (stores.size === 0) return false
+export function createBarrierCleanup(store: Store, sagas: readonly AnySaga[]): Pick<Cleanup, 'run'> {
+  const expiries = sagas.map(({ name }) => barrierExpiry(name))
+  const cleanups = new Map<Store, Cleanup>()
+  return {
+    async run(signal) {
+      for (const other of sagas.flatMap(barrierStoresOf))
+        if (!cleanups.has(other)) cleanups.set(other, new Cleanup(other, expiries))
+      if (cleanups.size === 0) return false
+      const heldMs = await readOldestAgeMs(store)
+      return (await Promise.all([...cleanups.values()].map((one) => one.run(signal, heldMs)))).includes(true)
+    },
+  }
+}
+
+async function readOldestAgeMs(store: Store): Promise<number> {
   // Walks the index `saga_status`, with one lookup per status and name.
   const next = (column: string, where: Sql) =>
     sql`(select ${sql.ident(column)} from ${store.table('saga')} where status is not null and ${where} order by ${sql.ident(column)} limit 1)`
@@ -62,10 +71,7 @@ export async function pruneBarriers(
         union all select g.status, ${next('name', sql`status = g.status and name > g.name`)} from names as g where g.name is not null)
       select ${store.dialect.nowMs} - min(${next('started_at_ms', sql`status = g.status and name = g.name`)}) as age_ms from names as g`,
   )
-  const expiries = sagas.map(({ name }) => barrierExpiry(name, Math.max(0, Number(oldest?.age_ms ?? 0))))
-  return (await Promise.all([...stores].map((other) => deleteExpired(other, expiries, signal)))).includes(
-    true,
-  )
+  return Math.max(0, Number(oldest?.age_ms ?? 0))
 }
 
 /** An SQL condition that excludes the descendants of unfinished sagas, which may still compensate them. */

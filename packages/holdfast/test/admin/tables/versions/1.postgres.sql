@@ -134,7 +134,8 @@ create table "holdfast_inbox_parked" (scope text not null, topic text not null, 
 create index "holdfast_inbox_parked_key_queue" on "holdfast_inbox_parked" (partition_no, scope, topic, key_queue, sequence);
 create index "holdfast_inbox_parked_request" on "holdfast_inbox_parked" (scope) where request is not null;
 create table "holdfast_queue_head" (id integer primary key, next_offset bigint not null default 0, broker text) with (fillfactor = 50);
-create table "holdfast_queue_topic" (topic text primary key, removed bigint not null);
+create table "holdfast_queue_topic" (topic text primary key, removed bigint not null, first_offset bigint not null default 0);
+create index "holdfast_queue_topic_swept" on "holdfast_queue_topic" (topic) where first_offset > 0;
 create table "holdfast_queue_group" (id bigint primary key, topic text not null, group_name text not null, partitions integer not null, unique (topic, group_name));
 create table "holdfast_consumer" (topic text not null, name text not null, group_name text not null, renames integer not null default 0, removed_at_offset bigint, primary key (topic, name));
 create table "holdfast_queue_message" (log_offset bigint not null, published_at_ms bigint not null, appended_at_ms bigint not null, partition_no smallint not null, has_random_id smallint not null default 0, topic text not null, message_id text not null, message_key text, payload text not null, headers text, primary key (topic, log_offset));
@@ -155,7 +156,7 @@ begin
   perform set_config('synchronous_commit', 'off', true);
   if old.era is distinct from date_part('epoch', pg_postmaster_start_time())::numeric || ' ' || pg_relation_filepath('"holdfast_outbox_sequence_seq"'::regclass) or old.drawn > last_drawn then
     delete from "holdfast_outbox_floor" where name = outbox_name;
-    insert into "holdfast_outbox_floor" values (outbox_name, coalesce(old.version + 1, 0), date_part('epoch', pg_postmaster_start_time())::numeric || ' ' || pg_relation_filepath('"holdfast_outbox_sequence_seq"'::regclass), array_fill(0::bigint, array[16]), 0, 0, '{}') on conflict do nothing;
+    insert into "holdfast_outbox_floor" values (outbox_name, coalesce(old.version + 1, 0), date_part('epoch', pg_postmaster_start_time())::numeric || ' ' || pg_relation_filepath('"holdfast_outbox_sequence_seq"'::regclass), array_fill(0::bigint, array[16]), 0, 0, '{}') on conflict (name, version) do nothing;
     return false;
   end if;
   if last_drawn = all(old.floors) and not is_full then return true; end if;
@@ -287,6 +288,7 @@ create table "holdfast_two_phase_log" (name text primary key, id text not null, 
 create table "holdfast_two_phase" (id text primary key, log text not null, decision text not null, participants text not null, decided_by text not null, begun_at_ms bigint not null, decided_at_ms bigint not null, finished_at_ms bigint, lost_in text, xid bigint, retention_ms bigint not null default 3600000);
 create index "holdfast_two_phase_open" on "holdfast_two_phase" (log, begun_at_ms, id) where finished_at_ms is null;
 create index "holdfast_two_phase_finished" on "holdfast_two_phase" (log, decision, begun_at_ms, id) where finished_at_ms is not null;
+create index "holdfast_two_phase_expiry" on "holdfast_two_phase" ((begun_at_ms + retention_ms)) where decision = 'abort' and finished_at_ms is not null;
 create table "holdfast_two_phase_receipt" (log text not null, participant text not null, begun_at_ms bigint not null, id text not null, primary key (log, participant, begun_at_ms, id));
 create table "holdfast_two_phase_pruned" (log text not null, participant text not null, before_ms bigint not null, primary key (log, participant));
 create table "holdfast_lock" (name text primary key, token bigint not null, entries jsonb not null, changed_ms bigint not null) with (fillfactor = 50);
@@ -307,6 +309,7 @@ create table "holdfast_saga" (
   saga_key text,
   flow_key text,
   debounce_key text,
+  former_debounce_key text,
   input_hash text,
   input text,
   continues text,
@@ -412,15 +415,17 @@ create table "holdfast_replica_record" (
   bucket integer not null,
   digest bigint not null,
   changed_at_ms bigint not null,
+  retention_ms bigint not null default 0,
   primary key (collection, record_key)
 );
 create index "holdfast_replica_record_bucket" on "holdfast_replica_record" (bucket, collection, record_key, digest);
-create index "holdfast_replica_record_dead" on "holdfast_replica_record" (changed_at_ms) where dead = 1;
+create index "holdfast_replica_record_dead" on "holdfast_replica_record" ((changed_at_ms + retention_ms)) where dead = 1;
 create table "holdfast_replica_member" (
   replica text primary key,
   is_self integer not null default 0,
   settings text,
   uses_broker integer,
+  max_age_ms bigint,
   count_floor bigint not null default 0,
   heard_at_ms bigint,
   pulled_at_ms bigint,

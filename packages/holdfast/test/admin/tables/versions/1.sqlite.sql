@@ -119,7 +119,9 @@ create index if not exists "holdfast_inbox_parked_request" on "holdfast_inbox_pa
 --> statement-breakpoint
 create table if not exists "holdfast_queue_head" (id integer primary key, next_offset integer not null default 0, broker text) without rowid;
 --> statement-breakpoint
-create table if not exists "holdfast_queue_topic" (topic text primary key, removed integer not null);
+create table if not exists "holdfast_queue_topic" (topic text primary key, removed integer not null, first_offset integer not null default 0);
+--> statement-breakpoint
+create index if not exists "holdfast_queue_topic_swept" on "holdfast_queue_topic" (topic) where first_offset > 0;
 --> statement-breakpoint
 create table if not exists "holdfast_queue_group" (id integer primary key, topic text not null, group_name text not null, partitions integer not null, unique (topic, group_name));
 --> statement-breakpoint
@@ -136,6 +138,8 @@ create table if not exists "holdfast_two_phase" (id text primary key, log text n
 create index if not exists "holdfast_two_phase_open" on "holdfast_two_phase" (log, begun_at_ms, id) where finished_at_ms is null;
 --> statement-breakpoint
 create index if not exists "holdfast_two_phase_finished" on "holdfast_two_phase" (log, decision, begun_at_ms, id) where finished_at_ms is not null;
+--> statement-breakpoint
+create index if not exists "holdfast_two_phase_expiry" on "holdfast_two_phase" ((begun_at_ms + retention_ms)) where decision = 'abort' and finished_at_ms is not null;
 --> statement-breakpoint
 create table if not exists "holdfast_two_phase_receipt" (log text not null, participant text not null, begun_at_ms integer not null, id text not null, primary key (log, participant, begun_at_ms, id)) without rowid;
 --> statement-breakpoint
@@ -162,6 +166,7 @@ create table if not exists "holdfast_saga" (
   saga_key text,
   flow_key text,
   debounce_key text,
+  former_debounce_key text,
   input_hash text,
   input text,
   continues text,
@@ -280,18 +285,20 @@ create table if not exists "holdfast_replica_record" (
   bucket integer not null,
   digest integer not null,
   changed_at_ms integer not null,
+  retention_ms integer not null default 0,
   primary key (collection, record_key)
 );
 --> statement-breakpoint
 create index if not exists "holdfast_replica_record_bucket" on "holdfast_replica_record" (bucket, collection, record_key, digest);
 --> statement-breakpoint
-create index if not exists "holdfast_replica_record_dead" on "holdfast_replica_record" (changed_at_ms) where dead = 1;
+create index if not exists "holdfast_replica_record_dead" on "holdfast_replica_record" ((changed_at_ms + retention_ms)) where dead = 1;
 --> statement-breakpoint
 create table if not exists "holdfast_replica_member" (
   replica text primary key,
   is_self integer not null default 0,
   settings text,
   uses_broker integer,
+  max_age_ms integer,
   count_floor integer not null default 0,
   heard_at_ms integer,
   pulled_at_ms integer,
