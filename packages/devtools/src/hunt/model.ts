@@ -130,7 +130,7 @@ export interface StopCondition {
   readonly tests?: readonly string[] | undefined
   /** The operations that must have been called, or the images that must exist. */
   readonly operations: readonly string[]
-  /** The method and path of a request that must arrive, in the format of `requestShape`. */
+  /** The method and path of a request that must arrive, where `*` stands for any one segment. */
   readonly request?: string | undefined
   /** The index of an HTTP server that must be listening. */
   readonly server?: number | undefined
@@ -192,12 +192,6 @@ export type PairVerdict =
 
 export function databaseName({ database, host, port }: DatabaseAddress): string {
   return `"${database}" on ${host === 'localhost' ? '127.0.0.1' : host}:${port}`
-}
-
-/** Returns method and path without the query and without segments that look like ids. */
-export function requestShape({ method, url }: Pick<HttpRequest, 'method' | 'url'>): string {
-  const segments = url.replace(/\?.*/s, '').split('/')
-  return `${method} ${segments.map((one) => (/^\d+$|^(?=.*\d).{12,}$/.test(one) ? '*' : one)).join('/')}`
 }
 
 export function digest(value: unknown): string {

@@ -24,7 +24,7 @@ import { statementsOf } from '../sql/analyze.ts'
 import { EMPTY_CATALOG, type SqlCatalog } from '../sql/catalog.ts'
 import { shapeOf } from '../sql/format.ts'
 import { userOf as senderOf, withCredentialsOf } from './credentials.ts'
-import { digest, type RecordedCall, requestShape } from './model.ts'
+import { digest, type RecordedCall } from './model.ts'
 
 /** Two calls to interleave. The search starts from the rows that were recorded before the first call. */
 export type Variant = readonly [RecordedCall, RecordedCall]
@@ -290,12 +290,10 @@ export function kindOf(call: RecordedCall): string {
   return digest(shapesOf(call))
 }
 
-/** Groups calls by kind, under unique labels. A label names race files, so it omits what varies between runs. */
+/** Groups calls by kind, under unique labels. */
 export function kindsOf(calls: readonly RecordedCall[]): [label: string, calls: RecordedCall[]][] {
-  const labelOf = ({ name, request }: RecordedCall): string =>
-    request === undefined ? name : requestShape({ method: request.method, url: name.replace(/^\S+ /, '') })
   const succeeds = (all: readonly RecordedCall[]) => all.some(({ status }) => status < 400)
-  return [...grouped([...grouped(calls, kindOf)], ([, all]) => all.map(labelOf).sort()[0] ?? '')]
+  return [...grouped([...grouped(calls, kindOf)], ([, all]) => all.map(({ name }) => name).sort()[0] ?? '')]
     .flatMap(([label, kinds]) => {
       const main = kinds.length === 1 ? kinds : kinds.filter(([, all]) => succeeds(all))
       return kinds.map(([kind, all]): [string, RecordedCall[]] => [

@@ -15,6 +15,7 @@ import { loadSqlParser } from '../sql/parser.ts'
 import type { AdapterChannel } from './channel.ts'
 import { issuedBy } from './credentials.ts'
 import type { DatabaseState } from './database-state.ts'
+import { labelOf } from './label.ts'
 import {
   consentError,
   freePort,
@@ -358,6 +359,7 @@ function callOf(call: Open, id: number, background: ReadonlySet<string>): Record
   )
   if (begun.reconnects === false && isHeld && !ends)
     obstacles.add('never commits, because its test holds the transaction without a savepoint: use --serve')
+  const statements = sent.map((one) => one.statement)
   const session = sent[0]?.session
   const database = session && { address: session.login.address, target: session.target }
   return [
@@ -366,7 +368,8 @@ function callOf(call: Open, id: number, background: ReadonlySet<string>): Record
       ...ended,
       id,
       atMs,
-      statements: sent.map((one) => one.statement),
+      name: ended.request === undefined ? ended.name : labelOf({ ...ended, statements }),
+      statements,
       commits,
       obstacles,
       database,

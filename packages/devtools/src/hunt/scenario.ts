@@ -2,14 +2,9 @@
 import { EMPTY_CATALOG } from '../sql/catalog.ts'
 import { usesIssued } from './credentials.ts'
 import type { DatabaseState } from './database-state.ts'
-import {
-  type Action,
-  type HuntScenario,
-  type RecordedCall,
-  requestShape,
-  type StopCondition,
-} from './model.ts'
+import type { Action, HuntScenario, RecordedCall, StopCondition } from './model.ts'
 import { type Variant, writtenTables } from './predict.ts'
+import { fits, segmentsOf } from './protocols/requests.ts'
 import type { HuntRecording } from './record.ts'
 
 /** The callback of `hunt.operation` exists only in the script that created it, so it cannot run elsewhere. */
@@ -35,8 +30,22 @@ export function entriesOf(variant: Variant, { calls, exitCode }: HuntRecording):
   const first = calls.find(
     (call) => call.script === script && call.request !== undefined && call.statements.length > 0,
   )
-  const shapes = new Set([first, own].flatMap((call) => (call?.request ? requestShape(call.request) : [])))
+  const shapes = new Set([first, own].flatMap((call) => (call === undefined ? [] : patternOf(call, calls))))
   return [...[...shapes].map((request) => ({ script, operations, request })), ...(listens ? [listening] : [])]
+}
+
+/**
+ * Returns the pattern by which a second run recognizes a request. Any segment may be an id that differs in that
+ * run, so the pattern has only as many segments of the label as it takes to exclude the earlier requests.
+ */
+function patternOf({ id, script, name, request }: RecordedCall, calls: readonly RecordedCall[]): string {
+  const [segments, fixed] = [segmentsOf(`${request?.method} ${request?.url}`), name.split('/')]
+  const patterns = segments.map((_, last) =>
+    segments.map((one, at) => (at <= Math.max(1, last) && fixed.includes(one) ? one : '*')).join('/'),
+  )
+  const earlier = calls.filter((one) => one.id < id && one.script === script && one.name !== name)
+  const isOwn = (pattern: string) => !earlier.some((one) => one.request && fits(one.request, pattern))
+  return patterns.find(isOwn) ?? (patterns.at(-1) as string)
 }
 
 export function scenarioOf([first, second]: Variant, calls: readonly RecordedCall[]): HuntScenario {

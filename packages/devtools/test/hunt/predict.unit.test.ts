@@ -1,4 +1,5 @@
 import { beforeAll, expect, it } from 'vitest'
+import { labelOf } from '../../src/hunt/label.ts'
 import type { RecordedCall } from '../../src/hunt/model.ts'
 import { predict } from '../../src/hunt/predict.ts'
 import { loadSqlParser } from '../../src/sql/parser.ts'
@@ -59,4 +60,16 @@ it('ranks a double DELETE below other races', () => {
     request: { ...post.request, method: 'DELETE' },
   } as RecordedCall
   expect(predict([deletion, post]).at(-1)?.id).toBe('DELETE /a × DELETE /a')
+})
+
+it.each([
+  ['/issues/1.json', READ, '/issues/*.json'],
+  ['/users/ada', "select from t where name = 'ada'", '/users/*'],
+  ['/users/a%40b.org', "select from t where name = 'a@b.org'", '/users/*'],
+  ['/api/2/oauth2-authorize', READ, '/api/2/oauth2-authorize'],
+  ['/orders/1/cancel', "insert into t (id, action) values ($1, 'cancel')", '/orders/*/cancel'],
+])('labels %s by its SQL', (url, text, label) => {
+  expect(labelOf({ name: `GET ${url}`, statements: [{ task: '', text, values: ['1'] }] })).toBe(
+    `GET ${label}`,
+  )
 })

@@ -29,3 +29,13 @@ export function requestNameOf({ method, url }: HttpRequest, pattern: string | un
   const path = !pattern || pattern.includes('*') ? url.replace(/\?.*/s, '') : pattern
   return `${method} ${path}`
 }
+
+export function segmentsOf(url: string): string[] {
+  return url.replace(/\?.*/s, '').split('/')
+}
+
+/** True if a request fits a pattern such as `POST /orders/*`. */
+export function fits({ method, url = '' }: Pick<IncomingMessage, 'method' | 'url'>, pattern = ''): boolean {
+  const [own, wanted] = [segmentsOf(`${method} ${url}`), pattern.split('/')]
+  return own.length === wanted.length && wanted.every((one, at) => one === '*' || one === own[at])
+}

@@ -74,7 +74,7 @@ export async function project(sources = 'packages/devtools/test/cli/hunt/fixture
 }
 
 interface Program {
-  /** Maps `METHOD /path` to the body of `async (body, request) => [status, json]`, which may use `q(sql, values)`. */
+  /** Maps `METHOD /path`, or `*`, to the body of `async (body, request) => [status, json]`, which may use `q(sql, values)`. */
   readonly routes: Readonly<Record<string, string>>
   /** Runs once. It may use `q` and `send(route, body, headers)`. */
   readonly client: string
@@ -97,7 +97,7 @@ const pool = new pg.Pool()
 const q = async (sql, values) => [await pool.query(sql, values)].flat().at(-1).rows
 const routes = {\n${handlers.join('\n')}\n}
 const server = http.createServer(async (request, response) => {
-  const route = routes[request.method + ' ' + request.url]
+  const route = routes[request.method + ' ' + request.url] ?? routes['*']
   const [status = 200, json = {}] = (await route(JSON.parse((await text(request)) || '{}'), request).catch(() => [500])) ?? []
   response.writeHead(status).end(JSON.stringify(json))
 })

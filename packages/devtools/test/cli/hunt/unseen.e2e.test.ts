@@ -81,3 +81,15 @@ it('names the writes outside any call, and does not pass without a search', asyn
     out: expect.stringContaining('outside any known call, to account'),
   })
 })
+
+it('names and reaches a request whose path differs in each run', async () => {
+  const { hunt } = await application(`${BANK}; create table card (code text)`, {
+    routes: {
+      '*': `await q('select from card where code = $1', [request.url.split('/')[2]])
+        ${WITHDRAW}`,
+    },
+    client: `await send('POST /cards/c' + process.pid + '/pay')`,
+  })
+  const { out, all } = await hunt(QUICK)
+  expect(out, all).toContain('RACE  POST /cards/*/pay')
+})

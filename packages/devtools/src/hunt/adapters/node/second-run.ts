@@ -10,6 +10,7 @@
  *
  * The last two phases end when the `holdfast` process kills this process.
  */
+
 import { AsyncLocalStorage } from 'node:async_hooks'
 import crypto from 'node:crypto'
 import { Socket as UdpSocket } from 'node:dgram'
@@ -21,8 +22,9 @@ import timers from 'node:timers'
 import promises from 'node:timers/promises'
 import { toPlainValue, withBody } from '../../../race/oracle/plain-value.ts'
 import { seeded } from '../../../race/scheduler/random.ts'
-import { requestShape, type StopCondition } from '../../model.ts'
+import type { StopCondition } from '../../model.ts'
 import { hooks, OPERATION } from '../../operation.ts'
+import { fits } from '../../protocols/requests.ts'
 import { type Adapter, forever, wrap } from './adapter.ts'
 import { acceptControls } from './controls.ts'
 import { watchOutside } from './outside-services.ts'
@@ -94,8 +96,7 @@ export function awaitEntry(adapter: Adapter, entry: StopCondition): void {
       // During a search, a handler may call a test's stub server in this process. Allow that request.
       if (arrival.server === door || searching > 0) return arrival.handle()
       if (arrival.isInjected && context.getStore() !== undefined) return arrival.handle()
-      const { method = '', url = '' } = arrival.request
-      if (phase === 'running' && requestShape({ method, url }) === entry.request) server = arrival.server
+      if (phase === 'running' && fits(arrival.request, entry.request)) server = arrival.server
       if (continues()) handleWith(context, 'call', arrival)
     },
     async () => {

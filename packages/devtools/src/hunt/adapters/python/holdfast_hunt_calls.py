@@ -200,6 +200,11 @@ def lowered(headers):
     return {name.lower(): value for name, value in headers}
 
 
+def route_of(path, parameters):
+    names = {str(value): f"<{name}>" for name, value in parameters.items() if value}
+    return "/".join(names.get(segment, segment) for segment in path.split("/"))
+
+
 def patch_django(base):
     def django_call(request):
         from django.conf import settings
@@ -214,7 +219,9 @@ def patch_django(base):
 
     def noted(outcome, request, response):
         route = getattr(request.resolver_match, "route", None)
-        outcome["route"] = route and "^" not in route and "(" not in route and "/" + route.rstrip("$")
+        if route:
+            is_regex = "^" in route or "(" in route
+            outcome["route"] = route_of(request.path_info, request.resolver_match.kwargs) if is_regex else "/" + route.rstrip("$")
         outcome.update(status=response.status_code, headers=lowered(response.items()), body=getattr(response, "content", b""))
         return response
 
@@ -271,6 +278,7 @@ def patch_starlette(applications):
         async def note(message):
             if message["type"] == "http.response.start":
                 outcome.update(status=message["status"], headers=decoded(message.get("headers", [])))
+                outcome["route"] = route_of(scope["path"], scope.get("path_params", {}))
             outcome["body"] += message.get("body", b"")
             if "run" not in SETTINGS:  # In a fork, the thread of the client is gone.
                 await send(message)

@@ -53,16 +53,16 @@ module HoldfastHunt
 
     def request(env, &respond)
       headers = { cookie: env['HTTP_COOKIE'], authorization: env['HTTP_AUTHORIZATION'] }.compact
-      call(env['REQUEST_METHOD'], env['PATH_INFO'].to_s.dup.force_encoding('UTF-8').scrub, headers, &respond)
+      call(env['REQUEST_METHOD'], env['PATH_INFO'].to_s.dup.force_encoding('UTF-8').scrub, headers, env, &respond)
     end
 
     # Surrounds a request or a job. The block returns a Rack response.
-    def call(method, url, headers, &respond)
+    def call(method, url, headers, env = {}, &respond)
       return yield if run || Thread.current[:holdfast_call]
       begin
         key = Thread.current[:holdfast_call] = "#{test}##{@counts[test] += 1}"
         request = { method: method, url: url, headers: headers, body: '', encoding: 'utf8' }
-        return record(key, request, &respond) if settings['role'] == 'tests'
+        return record(key, request, env, &respond) if settings['role'] == 'tests'
         is_wanted = settings['entry']['operations'].include?(key)
         leave_image(key, &respond) if is_wanted
         yield
@@ -80,12 +80,17 @@ module HoldfastHunt
       reply.key?('error') ? raise("holdfast hunt: #{reply['error']}") : reply['value']
     end
 
-    def record(key, request)
+    def record(key, request, env)
       memory = File.read('/proc/self/status')[/VmRSS:\s*(\d+)/, 1].to_i * 1024 if File.exist?('/proc/self/status')
       id = ask('begin', { script: test.to_s, isTest: true, image: key, memoryBytes: memory, reconnects: true })
       response = yield
     ensure
-      ask('end', { id: id, request: request, status: response ? response.first : status_of($!) })
+      ask('end', { id: id, request: request, route: route_of(request[:url], env), status: response ? response.first : status_of($!) })
+    end
+
+    def route_of(path, env)
+      names = env.fetch('action_dispatch.request.path_parameters', {}).except(:controller, :action, :format).invert
+      path.gsub(%r{[^/.]+}) { |part| names.key?(part) ? ":#{names[part]}" : part }
     end
 
     # In tests, Rails may raise the errors that it would turn into a 404 or a 409 in production.
