@@ -7,6 +7,9 @@
  * SQL text cannot prove that a lock works, because the locked row may not exist. A lock therefore only lowers
  * the rank of a pair, and the search decides whether there is a race.
  *
+ * No limit drops a suspect. A combination of calls is omitted only if another has the same SQL and statuses.
+ * What the time limit leaves unsearched has no verdict.
+ *
  * @see Warszawski, Bailis 2017, ACIDRain: Concurrency-Related Attacks on Database-Backed Web Applications
  */
 
@@ -37,12 +40,10 @@ export interface Pair {
   readonly variants: readonly Variant[]
 }
 
-/** The maximum number of calls per kind that are compared. */
-const CALLS_MAX = 12
-/** The maximum number of call combinations that are searched per pair of kinds. */
-const COMBINATIONS_MAX = 3
-/** Different code can send the same SQL. This many labels of a kind are each searched against themselves. */
-const LABELS_MAX = 8
+/** Of combinations with the same SQL, the most suspicious is searched. It is chosen among this many near ones. */
+const CANDIDATES = 100
+/** If a pair has fewer different refusals than this, equal ones are searched too. */
+const REFUSALS = 8
 /** Ranks a pair with a refusal above all other pairs. */
 const REFUSAL_SCORE = 500
 
@@ -52,8 +53,8 @@ export function predict(calls: readonly RecordedCall[]): Pair[] {
   const kinds = kindsOf(usable)
   const profiles = kinds.map(([label, all]) => ({
     label,
-    all: comparedCalls(all)
-      .map((call) => ({ call, path: pathOf(call), uses: usesOf(call) }))
+    all: all
+      .map((call) => ({ call, path: pathOf(call), user: userOf(call), uses: usesOf(call) }))
       // A call with a 4xx status matters only if it writes, for example to count failed logins.
       .filter(({ call, uses }) => call.status < 400 || (call.status < 500 && uses.some((use) => use.writes))),
   }))
@@ -69,10 +70,6 @@ export function predict(calls: readonly RecordedCall[]): Pair[] {
     usable,
     new Map(kinds.flatMap(([label, all]) => all.map((call) => [call, label] as const))),
   ).sort(byScore)
-}
-
-export function comparedCalls(ofOneKind: readonly RecordedCall[]): RecordedCall[] {
-  return varied(ofOneKind, ({ status, name }) => `${status} ${name}`, CALLS_MAX)
 }
 
 /**
@@ -105,7 +102,7 @@ function withRefusals(
     const first = varied(
       some.map(({ variant }) => variant),
       ([, one]) => pathOf(one) + one.name,
-      LABELS_MAX,
+      REFUSALS,
     )
     const {
       names = first[0]?.map(({ name }) => name) as [string, string],
@@ -132,6 +129,7 @@ interface Use extends StepAccess {
 interface Profile {
   readonly call: RecordedCall
   readonly path: string
+  readonly user: string
   readonly uses: readonly Use[]
 }
 
@@ -139,6 +137,8 @@ interface Suspicion {
   readonly score: number
   readonly table: string
 }
+
+type Suspect = Suspicion & Readonly<Record<'a' | 'b', Profile>>
 
 const byScore = (a: { score: number }, b: { score: number }): number => b.score - a.score
 
@@ -148,24 +148,13 @@ function pairOf(
   others: readonly Profile[],
   calls: readonly RecordedCall[],
 ): (Pair & Suspicion)[] {
-  const suspects = ones
-    .flatMap((a, at) =>
-      (ones === others ? others.slice(at) : others).map((b) => ({ a, b, ...suspicion(a, b) })),
-    )
-    .filter(({ score }) => score > 0)
-    .sort((x, y) => byScore(x, y) || distance(x.a.call, x.b.call) - distance(y.a.call, y.b.call))
-  const kinds = grouped(suspects, ({ a, b }) =>
-    digest([a.path, b.path, a === b && a.call.name, userOf(a.call) === userOf(b.call)]),
-  )
-  const examples = [...kinds.values()].flatMap((all) => all.slice(0, 1))
+  const kinds = suspectsOf(ones, others)
+  const examples = kinds.flatMap((all) => all.slice(0, 1)).sort(byScore)
   const chosen = [
     ...new Set([
-      ...varied(examples, ({ a, b }) => String(a === b), COMBINATIONS_MAX),
-      ...examples.filter(({ a, b }) => a === b).slice(0, LABELS_MAX),
+      ...varied(examples, ({ a, b }) => String(a === b), examples.length),
       // The last call of a series is the closest to a limit, such as the number of failed logins.
-      ...[...kinds.values()]
-        .flatMap((all) => all.slice(-1).filter(({ a, b }) => a === b))
-        .slice(0, LABELS_MAX),
+      ...kinds.flatMap((all) => all.slice(-1).filter(({ a, b }) => a === b)),
     ]),
   ]
   const [best] = chosen
@@ -182,6 +171,30 @@ function pairOf(
   // A fork cannot borrow the session of another user.
   if (ones === others && best.a.call.image === undefined) variants.push(...withOtherUser(best.a.call, calls))
   return [{ id, names: [best.a.call.name, best.b.call.name], score: best.score, table: best.table, variants }]
+}
+
+/** Returns the suspected combinations of two kinds, in groups with the same SQL and statuses, the best first. */
+function suspectsOf(ones: readonly Profile[], others: readonly Profile[]): Suspect[][] {
+  const [own = [], theirs = []] = [ones, others].map(([one]) =>
+    one?.uses.map((use) => ({ ...use, keys: new Map() })),
+  )
+  if (!own.some((use) => theirs.some((other) => conflicts(use, other)))) return []
+  const combinations = ones
+    .flatMap((a, at) => (ones === others ? others.slice(at) : others).map((b) => ({ a, b })))
+    .sort((x, y) => distance(x.a.call, x.b.call) - distance(y.a.call, y.b.call))
+  // Different code can send the same SQL, so each label is searched against itself.
+  const groups = grouped(
+    combinations,
+    ({ a, b }) => `${a.path} ${b.path} ${a === b ? a.call.name : a.user === b.user}`,
+  )
+  return [...groups.values()].map((all) => {
+    const suspects: Suspect[] = []
+    for (const { a, b } of all) {
+      const found = suspicion(a, b)
+      if (found.score > 0 && suspects.push({ a, b, ...found }) === CANDIDATES && a !== b) break
+    }
+    return suspects.sort(byScore)
+  })
 }
 
 /**
@@ -202,6 +215,7 @@ function suspicion(a: Profile, b: Profile): Suspicion {
   const isNear = a.call.script === b.call.script
   const hasOperation = a.call.operation !== undefined || b.call.operation !== undefined
   if ((hasOperation && !isNear) || (isSerializable(a) && isSerializable(b))) return { score: 0, table: '' }
+  if (!a.uses.some((use) => b.uses.some((other) => conflicts(use, other)))) return { score: 0, table: '' }
   const [high, low] = [exposure(a, b), exposure(b, a)].sort(byScore) as [Suspicion, Suspicion]
   const isSameKind = a.path === b.path
   const isDoubtful = [a, b].some(({ call }) => call.obstacles.size > 0 || call.status >= 400)
@@ -317,12 +331,12 @@ function distance(a: RecordedCall, b: RecordedCall): number {
   return Math.abs(a.id - b.id)
 }
 
-/** Takes the first item of each kind, then the second of each kind, and so on. */
+/** Takes the first item of each kind, then the second of each kind, and so on. `limit` drops no kind. */
 export function varied<T>(items: readonly T[], kindOf: (item: T) => string, limit: number): T[] {
   return [...grouped(items, kindOf).values()]
     .flatMap((all) => all.map((item, round) => ({ item, round })))
     .sort((a, b) => a.round - b.round)
-    .slice(0, limit)
+    .filter(({ round }, at) => round === 0 || at < limit)
     .map(({ item }) => item)
 }
 

@@ -94,6 +94,7 @@ const START_MS = 120_000
 const IDLE_MS = 1_100
 /** Limits the statements per recorded call, because a request may start a poller that sends SQL forever. */
 const MAX_STATEMENTS = 5_000
+export const TOO_LONG = `sends more than ${MAX_STATEMENTS} statements`
 /** The maximum number of databases to read before each call. A test suite may create a database per test. */
 const MAX_DATABASES = 3
 
@@ -164,6 +165,8 @@ class Recorder {
       source === 'server' && sent.some(({ session }) => session.login.owner === undefined)
     if (!allow.includes('any') && this.#all.some(isUnguarded)) throw consentError()
     const hasConnected = Object.values(this.#launched).some(({ proxy }) => proxy.logins.size > 0)
+    const unanswered = this.#all.flatMap(({ ended, sent }) => (ended ? [] : sent.map((one) => one.statement)))
+    for (const table of writtenTables(unanswered, EMPTY_CATALOG)) this.#outsideWrites.add(table)
     return {
       calls,
       otherDrivers: [...this.#otherDrivers],
@@ -318,7 +321,7 @@ class Recorder {
     const isCertain = group.note.call !== undefined || (call.source !== 'server' && !call.source.isNode)
     const statement = { task: '', text, values: values.map(keyValue) }
     if (call.sent.length < MAX_STATEMENTS) call.sent.push({ statement, session, transaction, isCertain })
-    else if (active !== undefined) call.obstacles.add(`sends more than ${MAX_STATEMENTS} statements`)
+    else if (active !== undefined) call.obstacles.add(TOO_LONG)
   }
 }
 

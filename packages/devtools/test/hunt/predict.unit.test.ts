@@ -73,3 +73,25 @@ it.each([
     `GET ${label}`,
   )
 })
+
+it('searches each of many routes with the same SQL', () => {
+  const calls = Array.from({ length: 30 }, (_, row) => call(`/route${row}`, [READ, WRITE], { row }))
+  expect(new Set(predict(calls).flatMap(({ variants }) => variants.flat()))).toEqual(new Set(calls))
+})
+
+it('finds the only conflict of two kinds in the last of many calls', () => {
+  const writes = Array.from({ length: 300 }, (_, row) => call('/a', [WRITE], { row }))
+  const [pair] = predict([call('/b', [READ, READ], { row: 299 }), ...writes])
+  expect(pair?.variants[0]).toContain(writes.at(-1))
+})
+
+it('keeps every combination of statuses', () => {
+  const calls = [200, 201, 202, 302].map((status) => ({ ...call('/a', [READ, WRITE]), status }))
+  const statuses = predict(calls)[0]?.variants.map((two) =>
+    two
+      .map(({ status }) => status)
+      .sort()
+      .join(),
+  )
+  expect(new Set(statuses).size).toBe(10)
+})

@@ -5,7 +5,7 @@ import type { CachedPairResult } from '../../hunt/cache.ts'
 import { acceptedIdsOf, Confirmation, type ConfirmPairOptions } from '../../hunt/confirm.ts'
 import { crashSuspects } from '../../hunt/crash/suspects.ts'
 import { type Pair, predict } from '../../hunt/predict.ts'
-import { type HuntRecording, recordRun } from '../../hunt/record.ts'
+import { type HuntRecording, recordRun, TOO_LONG } from '../../hunt/record.ts'
 import { coverageOf } from '../../hunt/report/coverage.ts'
 import {
   failuresOf,
@@ -14,6 +14,7 @@ import {
   isComplete,
   pairsOf,
   remarksOf,
+  unsearchedOf,
 } from '../../hunt/report/report.ts'
 import { findingLines, summaryLines } from '../../hunt/report/terminal.ts'
 import { type HuntSession, withProject } from './with-project.ts'
@@ -118,6 +119,7 @@ export const huntCommand: Command = {
         requests: report.requests,
         calls: report.calls,
         outsideWrites: report.outsideWrites,
+        notSearched: unsearchedOf(report),
         pairs: pairsOf(report).length,
         races: findingsOf(report, 'race'),
         halfDone: findingsOf(report, 'half done').map((one) => ({ request: one.pair[0], ...one })),
@@ -188,6 +190,8 @@ function problemsOf(
   const problems = otherDrivers.map(
     (name) => `the application uses ${name}, whose statements are not recorded: hunt needs PostgreSQL`,
   )
+  for (const name of new Set(calls.flatMap((call) => (call.obstacles.has(TOO_LONG) ? call.name : []))))
+    problems.push(`${name} ${TOO_LONG}, and the rest was not recorded`)
   if (exitCode !== 0 && exitCode !== undefined)
     problems.push(
       `the command ended with ${exitCode === null ? 'a signal' : `status ${exitCode}`}, so the recording may be incomplete`,

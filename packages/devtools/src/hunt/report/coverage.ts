@@ -2,7 +2,7 @@
 import type { CachedPairResult } from '../cache.ts'
 import { CRASH } from '../crash/suspects.ts'
 import type { RecordedCall } from '../model.ts'
-import { comparedCalls, grouped, kindOf, type Pair } from '../predict.ts'
+import { grouped, kindOf, type Pair } from '../predict.ts'
 
 export interface CallCoverage {
   readonly name: string
@@ -14,7 +14,7 @@ export interface CallCoverage {
 
 const SEARCHED = 'searched'
 /** A call can be in several pairs. The first of these texts that applies describes it. */
-const STATES = {
+export const STATES = {
   searched: SEARCHED,
   unknown: 'no verdict',
   untried: 'not finished in time',
@@ -36,13 +36,10 @@ export function coverageOf(
   const stateOf = ({ id }: RecordedCall) =>
     Object.entries(STATES).find(([state]) => states.has(`${id} ${state}`))?.[1]
   const suspected = new Set(calls.filter(stateOf).map(kindOf))
-  const compared = new Set([...grouped(calls, kindOf).values()].flatMap(comparedCalls))
   const reasonOf = (call: RecordedCall): string => {
     if (call.statements.length === 0) return 'no SQL'
     if (call.status >= 400) return call.status < 500 ? 'refused' : 'failed'
-    return suspected.has(kindOf(call)) || !compared.has(call)
-      ? 'over the limit for calls with the same SQL'
-      : 'no conflict suspected'
+    return suspected.has(kindOf(call)) ? 'same SQL as another call' : 'no conflict suspected'
   }
   return [...grouped(calls, ({ name }) => name)].map(([name, all]) => {
     const counts = [...grouped(all, (call) => stateOf(call) ?? reasonOf(call))].map(

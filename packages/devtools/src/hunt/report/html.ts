@@ -15,6 +15,7 @@ import {
   reasonsOf,
   remarksOf,
   type Standing,
+  unsearchedOf,
   verdictOf,
 } from './report.ts'
 
@@ -42,7 +43,7 @@ export function huntHtml(report: HuntReport): string {
 ${all.length < 2 ? '' : `<nav class="panel">${all.map(({ finding, standing }) => link(finding, standing)).join('\n')}</nav>`}
 ${all.map(({ finding, standing }) => card(finding, standing, report)).join('\n')}
 ${groups('No verdict', [...problems, ...reasonsOf(report)])}${groups('Other notes', remarksOf(report))}
-${groups('Calls', [{ text: `${report.requests} recorded`, pairs: coverageTexts(report) }])}
+${groups('Calls', [{ text: `${report.requests} recorded`, pairs: coverageTexts(report) }])}${groups('Not searched', unsearchedOf(report))}
 </html>
 `
 }

@@ -1,7 +1,7 @@
 import { oneLine } from 'holdfast/internal'
 import { escapeText } from '../../html/svg-text.ts'
 import {
-  coverageTexts,
+  coverageNotes,
   fails,
   type HuntReport,
   isAllApart,
@@ -36,7 +36,7 @@ export function junitOf(report: HuntReport): string {
 <testsuites name="holdfast hunt">
   <testsuite name="holdfast hunt" tests="${cases.length}" failures="${count('failure')}" errors="${count('error')}" skipped="${count('skipped')}">
 ${cases.map(({ name, body }) => `    <testcase classname="hunt" name="${escapeText(name)}">${body}</testcase>`).join('\n')}
-    <system-out>${coverageTexts(report).map(escapeText).join('\n')}</system-out>
+    <system-out>${coverageNotes(report).map(escapeText).join('\n')}</system-out>
   </testsuite>
 </testsuites>
 `

@@ -6,7 +6,7 @@ import type { Accepted } from '../accepted.ts'
 import type { CachedPairResult } from '../cache.ts'
 import { CRASH } from '../crash/suspects.ts'
 import type { HuntFinding } from '../finding.ts'
-import type { CallCoverage } from './coverage.ts'
+import { type CallCoverage, STATES } from './coverage.ts'
 
 export type PairResult = CachedPairResult & {
   readonly pair: readonly [string, string]
@@ -127,6 +127,16 @@ export function coverageTexts({ calls = [], outsideWrites = [] }: HuntReport): s
     : [...lines, `not searched: writes outside any known call, to ${outsideWrites.join(', ')}`]
 }
 
+/** Returns the coverage and the combinations that were not searched, for formats without sections. */
+export function coverageNotes(report: HuntReport): string[] {
+  return [
+    ...coverageTexts(report),
+    ...unsearchedOf(report).flatMap(({ text, pairs }) =>
+      pairs.map((pair) => `not searched: ${pair} (${text})`),
+    ),
+  ]
+}
+
 export interface PairGroup {
   readonly text: string
   readonly pairs: readonly string[]
@@ -150,6 +160,18 @@ export function reasonsOf(report: HuntReport): PairGroup[] {
     return [
       ...new Set((result.variants ?? [result]).flatMap((one) => (one.kind === 'unknown' ? one.reason : []))),
     ]
+  })
+}
+
+/** Groups the pairs by the reason why some of their suspected combinations of calls were not searched. */
+export function unsearchedOf({ results }: HuntReport): PairGroup[] {
+  return (['untried', 'unknown', 'apart'] as const).flatMap((kind) => {
+    const pairs = results.flatMap((result) => {
+      const all = result.variants ?? [result]
+      const { length } = all.filter((one) => one.kind === kind)
+      return length === 0 ? [] : `${pairText(result)}: ${length} of ${plural(all.length, 'combination')}`
+    })
+    return pairs.length === 0 ? [] : { text: STATES[kind], pairs }
   })
 }
 

@@ -5,7 +5,7 @@
 import { join } from 'node:path'
 import { type HuntFinding, type ShownStep, shownSteps } from '../finding.ts'
 import {
-  coverageTexts,
+  coverageNotes,
   explanationOf,
   failuresOf,
   findingsOf,
@@ -32,7 +32,7 @@ export function sarifOf(report: HuntReport, folder: string): string {
         executionSuccessful: isComplete(report),
         toolExecutionNotifications: [
           ...notifications.map((text) => ({ level: 'error', message: { text } })),
-          ...coverageTexts(report).map((text) => ({ level: 'note', message: { text } })),
+          ...coverageNotes(report).map((text) => ({ level: 'note', message: { text } })),
         ],
       },
     ],

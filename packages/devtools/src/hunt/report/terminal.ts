@@ -14,6 +14,7 @@ import {
   pairText,
   reasonsOf,
   remarksOf,
+  unsearchedOf,
   verdictOf,
 } from './report.ts'
 
@@ -111,6 +112,7 @@ export function summaryLines(report: HuntReport, width: number): string[] {
   )
   return [
     ...(calls.length > 0 ? ['CALLS', ...calls, ''] : []),
+    ...unsearchedOf(report).flatMap((group) => groupLines('NOT SEARCHED: ', group, width)),
     ...reasonsOf(report).flatMap((group) => groupLines('NO VERDICT: ', group, width)),
     ...problems.map((problem) => `PROBLEM ${problem}`),
     ...(race === undefined
