@@ -2,10 +2,9 @@
 
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { shapeOf } from '../sql/format.ts'
 import type { HuntFinding } from './finding.ts'
 import { digest } from './model.ts'
-import type { Pair } from './predict.ts'
+import { kindOf, type Pair } from './predict.ts'
 
 /** How far the search of a pair has got. */
 type Progress =
@@ -72,7 +71,8 @@ export class HuntCache {
         call.status,
         call.obstacles.size,
         call.state?.schema,
-        call.statements.map(({ text }) => shapeOf(text)),
+        call.statements.length,
+        kindOf(call),
       ]),
       this.#sources,
     ])

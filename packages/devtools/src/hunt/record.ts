@@ -7,7 +7,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { HoldfastError, messageOf } from 'holdfast/internal'
 import type { StepStatement } from '../race/scheduler/task.ts'
 import { mayWrite } from '../sql/accesses.ts'
-import { analyze } from '../sql/analyze.ts'
+import { analyze, hasKind } from '../sql/analyze.ts'
 import { EMPTY_CATALOG } from '../sql/catalog.ts'
 import { isChatter } from '../sql/chatter.ts'
 import { shapeOf } from '../sql/format.ts'
@@ -61,8 +61,6 @@ interface Transaction {
   shape?: string
   /** The call during which it began. */
   readonly call: Open | undefined
-  /** True if a call has committed on its connection before. A test that rolls back its rows prevents that. */
-  readonly followsCommit: boolean
 }
 
 interface Open {
@@ -120,7 +118,6 @@ class Recorder {
   readonly #launched: { tests?: Launched; server?: Launched } = {}
   readonly #readers = new Map<string, RowReader>()
   readonly #transactions = new WeakMap<Session, Transaction>()
-  readonly #committers = new WeakSet<Session>()
   readonly #background = new Set<Transaction>()
   readonly #otherDrivers = new Set<string>()
   readonly #outsideWrites = new Set<string>()
@@ -160,7 +157,15 @@ class Recorder {
   result(): Omit<HuntRecording, 'exitCode' | 'durationMs'> {
     const background = new Set([...this.#background].flatMap(({ shape }) => shape ?? []))
     const { allow } = this.#project
-    const calls = this.#all.flatMap((call, id) => callOf(call, id, background))
+    // A test that rolls back its rows lets none of its calls commit.
+    const committing = new Set(
+      this.#all.flatMap(({ begun, sent }) =>
+        sent.some((one) => hasKind(one.statement, 'commit')) ? begun.script : [],
+      ),
+    )
+    const calls = this.#all.flatMap((call, id) =>
+      callOf(call, id, background, committing.has(call.begun.script)),
+    )
     const isUnguarded = ({ source, sent }: Open): boolean =>
       source === 'server' && sent.some(({ session }) => session.login.owner === undefined)
     if (!allow.includes('any') && this.#all.some(isUnguarded)) throw consentError()
@@ -305,11 +310,7 @@ class Recorder {
     // The Python adapter marks background work with its call stack.
     const isMarked = frames !== undefined && group.note.frames === undefined
     const call = isMarked ? undefined : (active ?? this.#all[group.note.call ?? -1])
-    const transaction = this.#transactions.get(session) ?? {
-      call,
-      followsCommit: this.#committers.has(session),
-    }
-    if (call !== undefined && analyze(text)[0]?.kind === 'commit') this.#committers.add(session)
+    const transaction = this.#transactions.get(session) ?? { call }
     this.#transactions.set(session, transaction)
     if (this.#all.length > 0 && analyze(text)[0]?.kind === 'query' && !isChatter(text, EMPTY_CATALOG))
       transaction.shape ??= shapeOf(text)
@@ -334,7 +335,7 @@ export interface AdapterEnd extends Pick<CallEnd, 'request' | 'status'> {
   readonly answer?: { readonly headers: Readonly<Record<string, unknown>>; readonly body: string }
 }
 
-function callOf(call: Open, id: number, background: ReadonlySet<string>): RecordedCall[] {
+function callOf(call: Open, id: number, background: ReadonlySet<string>, canCommit: boolean): RecordedCall[] {
   const { begun, ended, atMs, states, problem, obstacles } = call
   if (ended === undefined) return []
   const catalog = [...states.values()].at(-1)?.catalog ?? EMPTY_CATALOG
@@ -354,13 +355,12 @@ function callOf(call: Open, id: number, background: ReadonlySet<string>): Record
     ),
   ).size
   const isHeld = sent.some(
-    ({ transaction, statement }) =>
-      transaction.call !== call && !transaction.followsCommit && mayWrite(statement.text, catalog),
+    ({ transaction, statement }) => transaction.call !== call && mayWrite(statement.text, catalog),
   )
   const ends = sent.some(({ statement }) =>
     analyze(statement.text).some(({ kind }) => /^(commit|release|rollback)/.test(kind)),
   )
-  if (begun.reconnects === false && isHeld && !ends)
+  if (begun.reconnects === false && isHeld && !ends && !canCommit)
     obstacles.add('never commits, because its test holds the transaction without a savepoint: use --serve')
   const statements = sent.map((one) => one.statement)
   const session = sent[0]?.session

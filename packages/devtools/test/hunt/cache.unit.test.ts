@@ -4,6 +4,7 @@ import { tempFolder } from '../../../../test/support/files.ts'
 import { HuntCache } from '../../src/hunt/cache.ts'
 import type { RecordedCall } from '../../src/hunt/model.ts'
 import type { Pair } from '../../src/hunt/predict.ts'
+import { loadSqlParser } from '../../src/sql/parser.ts'
 
 it.each([
   ['route.js', undefined],
@@ -22,4 +23,17 @@ it.each([
   }
   cacheWith('before').remember(pair, [], { kind: 'clean', runs: 1, findings: [] })
   expect(cacheWith('after').recall(pair, [])?.kind).toBe(kind)
+})
+
+it('recalls a verdict although Django names its savepoints anew in each run', async () => {
+  await loadSqlParser()
+  const folder = tempFolder('hunt')
+  onTestFinished(() => folder.remove())
+  const pairWith = (text: string): Pair => {
+    const own = { statements: [{ text }], obstacles: new Set() } as unknown as RecordedCall
+    return { id: 'a × a', names: ['a', 'a'], score: 1, variants: [[own, own]] }
+  }
+  const cache = new HuntCache(folder.path)
+  cache.remember(pairWith('SAVEPOINT "s1401_x1"'), [], { kind: 'clean', runs: 1, findings: [] })
+  expect(cache.recall(pairWith('SAVEPOINT "s1397_x1"'), [])?.kind).toBe('clean')
 })
