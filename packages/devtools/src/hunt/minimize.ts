@@ -4,6 +4,7 @@
  *
  * @see Zeller, Hildebrandt 2002, Simplifying and Isolating Failure-Inducing Input
  */
+import { isDeepStrictEqual } from 'node:util'
 import { rootOf } from '../sql/accesses.ts'
 import { EMPTY_CATALOG } from '../sql/catalog.ts'
 import { credentialHeaders } from './credentials.ts'
@@ -36,7 +37,11 @@ export async function minimize<S extends Scenario>(
   observe: Observe<S>,
 ): Promise<S> {
   if (scenario.actions[0].image !== undefined) return withoutTestData(scenario)
-  const [first, second] = [await observe(scenario), await observe(scenario)]
+  const all = [...rowRemovalsOf(scenario, used), ...headerRemovalsOf(scenario)]
+  const likely = all.filter(({ isLikely }) => isLikely)
+  const [first, reduced] = [await observe(scenario), await observe(without(scenario, likely, 'empty'))]
+  // A second run shows which facts vary by chance. It is needed only if some have differed.
+  const second = isDeepStrictEqual(first, reduced) ? first : await observe(scenario)
   const behavesAsBefore = (now: readonly string[] | undefined): boolean =>
     now !== undefined &&
     now.length === first?.length &&
@@ -46,13 +51,12 @@ export async function minimize<S extends Scenario>(
     if (some.length === 0) return
     if (behavesAsBefore(await observe(without(scenario, [...removed, ...some], 'empty'))))
       removed.push(...some)
-    else if (some.length > 1) {
-      await remove(some.slice(0, some.length >> 1))
-      await remove(some.slice(some.length >> 1))
-    }
+    else if (some.length > 1) await removeHalves(some)
   }
-  const all = [...rowRemovalsOf(scenario, used), ...headerRemovalsOf(scenario)]
-  const likely = all.filter(({ isLikely }) => isLikely)
+  const removeHalves = async (some: readonly Removal[]): Promise<void> => {
+    await remove(some.slice(0, some.length >> 1))
+    await remove(some.slice(some.length >> 1))
+  }
   // If two runs send different statements, an experiment shows nothing. Remove only the unused tables then.
   if (!behavesAsBefore(second))
     return without(
@@ -60,8 +64,9 @@ export async function minimize<S extends Scenario>(
       likely.filter((one) => 'table' in one),
       'omit',
     )
-  await remove(likely)
-  await remove(all.filter(({ isLikely }) => !isLikely))
+  if (behavesAsBefore(reduced)) removed.push(...likely)
+  else await removeHalves(likely)
+  await removeHalves(all.filter(({ isLikely }) => !isLikely))
   return without(scenario, removed, 'omit')
 }
 

@@ -13,6 +13,7 @@
  * @see Warszawski, Bailis 2017, ACIDRain: Concurrency-Related Attacks on Database-Backed Web Applications
  */
 
+import { isDeepStrictEqual } from 'node:util'
 import type { StepStatement } from '../race/scheduler/task.ts'
 import { type StepAccess, stepAccessesOf } from '../race/search/step-accesses.ts'
 import {
@@ -161,8 +162,8 @@ function pairOf(
   if (best === undefined) return []
   const variants = chosen.flatMap(({ a: { call: a }, b: { call: b } }): Variant[] => {
     const [early, late] = a.id < b.id ? [a, b] : [b, a]
-    return a === b
-      ? [[a, a]]
+    return a === b || startAlike(a, b)
+      ? [[early, late]]
       : [
           [early, late],
           [late, early],
@@ -171,6 +172,12 @@ function pairOf(
   // A fork cannot borrow the session of another user.
   if (ones === others && best.a.call.image === undefined) variants.push(...withOtherUser(best.a.call, calls))
   return [{ id, names: [best.a.call.name, best.b.call.name], score: best.score, table: best.table, variants }]
+}
+
+/** True if the same rows preceded both requests. Forks and operations get their rows from another run. */
+function startAlike(a: RecordedCall, b: RecordedCall): boolean {
+  const isPlain = [a, b].every(({ image, operation }) => (image ?? operation) === undefined)
+  return isPlain && a.script === b.script && isDeepStrictEqual(a.state?.tables, b.state?.tables)
 }
 
 /** Returns the suspected combinations of two kinds, in groups with the same SQL and statuses, the best first. */

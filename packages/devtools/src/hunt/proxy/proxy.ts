@@ -6,7 +6,7 @@ import { messageOf } from 'holdfast/internal'
 import type { DatabaseAddress, ServerAddress, UsedDatabase } from '../model.ts'
 import { errorMessage, int32, malformed, message, Reader, Splitter, typeOf } from './messages.ts'
 import { type Group, type Login, type SavedSession, Session } from './session.ts'
-import { openUpstream } from './upstream.ts'
+import { openUpstream, type Upstream } from './upstream.ts'
 
 export interface ProxyHandler {
   /** Runs before the client learns that it has logged in. */
@@ -42,7 +42,10 @@ export class PgProxy {
   readonly #clones: Clones | undefined
   readonly #warn: (text: string) => void
   readonly #routes = new Map<number, { readonly listener: Server; readonly server: ServerAddress }>()
-  readonly #saved: readonly (SavedSession | undefined)[]
+  /** Set if the clients are forks. */
+  readonly #saved: readonly (SavedSession | undefined)[] | undefined
+  /** For each login, the connection of the last fork. A new one would have to read the catalog again. */
+  readonly #spares = new Map<string, Upstream>()
   readonly #clients = new Set<Socket>()
 
   /** Without `clones`, clients reach the databases that they name. */
@@ -50,7 +53,7 @@ export class PgProxy {
     handler: ProxyHandler,
     clones: Clones | undefined,
     warn: (text: string) => void,
-    saved: readonly (SavedSession | undefined)[] = [],
+    saved?: readonly (SavedSession | undefined)[],
   ) {
     this.#saved = saved
     this.#handler = handler
@@ -85,13 +88,14 @@ export class PgProxy {
     for (const { listener } of this.#routes.values()) listener.close()
     for (const client of this.#clients) client.destroy()
     for (const session of this.sessions) session.end()
+    for (const { socket } of this.#spares.values()) socket.destroy()
   }
 
   async #accept(client: Socket, server: ServerAddress, owner: object | undefined): Promise<void> {
     const incoming = new Splitter()
     client.on('data', (chunk) => incoming.add(chunk))
     const given = await readLogin(client, incoming, server, owner)
-    const saved = typeof given === 'number' ? this.#saved[given] : undefined
+    const saved = typeof given === 'number' ? this.#saved?.[given] : undefined
     const login = typeof given === 'number' ? saved?.login : given
     if (login === undefined) return
     const upstream = await this.#open(login).catch((error) => {
@@ -109,14 +113,24 @@ export class PgProxy {
       await session.serve(incoming, (group) => this.#handle(session, group))
     } finally {
       await this.#handler.closing?.(session)
+      const spare = this.#saved && (await session.release().catch(() => undefined))
       this.sessions.delete(session)
-      session.end()
+      if (spare === undefined) session.end()
+      else this.#swapSpare(login, spare)?.socket.destroy()
     }
+  }
+
+  #swapSpare({ parameters }: Login, next?: Upstream): Upstream | undefined {
+    const key = JSON.stringify({ ...parameters, database: undefined })
+    const spare = this.#spares.get(key)
+    if (next === undefined) this.#spares.delete(key)
+    else this.#spares.set(key, next)
+    return spare?.socket.destroyed ? undefined : spare
   }
 
   async #open(login: Login): ReturnType<typeof openUpstream> {
     const target = (await this.#clones?.of(login.address)) ?? login.address
-    const upstream = await openUpstream(target, login.parameters)
+    const upstream = this.#swapSpare(login) ?? (await openUpstream(target, login.parameters))
     const owners = (this.logins.get(target.database)?.owners ?? new Set<object | undefined>()).add(
       login.owner,
     )

@@ -94,6 +94,7 @@ export class Session implements DriverClient {
   readonly #queue: Buffer[] = []
   readonly #prepared = new Map<string, Prepared>()
   readonly #portals = new Map<string, Portal>()
+  #listeners: Record<string, (chunk: Buffer) => void> = {}
   #note: Note = {}
   #exchange: Exchange | undefined
   /** Keeps our own SQL from overlapping with that of the client. */
@@ -215,6 +216,17 @@ export class Session implements DriverClient {
     })
   }
 
+  /** Ends the session, and returns its connection to the server in the state of a new one. */
+  release(): Promise<Upstream> {
+    return this.borrow(async (query) => {
+      await query('discard all')
+      this._ended = true
+      for (const [event, listener] of Object.entries(this.#listeners))
+        this.#upstream.socket.off(event, listener)
+      return this.#upstream
+    })
+  }
+
   /** Closes the connection to the server. With `isSilent`, the client gets no error, and waits forever. */
   end(isSilent = false): void {
     if (isSilent) this.#last = new Promise(() => {})
@@ -225,16 +237,18 @@ export class Session implements DriverClient {
 
   #listen(upstream: Upstream): void {
     const incoming = new Splitter()
-    upstream.socket.on('data', (chunk) => {
+    const data = (chunk: Buffer): void => {
       incoming.add(chunk)
       for (let bytes = incoming.next(); bytes !== undefined; bytes = incoming.next()) this.#fromServer(bytes)
-    })
-    upstream.socket.on('close', () => {
+    }
+    const close = (): void => {
       if (this.#upstream !== upstream) return
       this._ended = true
       this.#client.end(Buffer.concat(this.#exchange?.replies ?? []))
       this.#exchange?.reject(new Error('the server has closed the connection'))
-    })
+    }
+    upstream.socket.on('data', data).on('close', close)
+    this.#listeners = { data, close }
   }
 
   #fromServer(bytes: Buffer): void {

@@ -73,6 +73,8 @@ export class Copy implements ProxyHandler {
   lastMs = 0
   /** The other copy, if both may use an outside server. */
   rival: Copy | undefined
+  /** For each kind of request, whether it sends statements after its response. Both copies share this. */
+  lingers = new Map<string, boolean>()
   /** For each kind of request, its longest silence while it ran alone. */
   readonly #silencesMs = new Map<string, number>()
   #turn: Turn | undefined
@@ -82,8 +84,6 @@ export class Copy implements ProxyHandler {
   readonly #idleStarts = new Map<string, number>()
   /** The first statements of the requests' transactions. */
   readonly #ownStarts = new Set<string>()
-  /** For each kind of request, whether it sends statements after its response. */
-  readonly #lingers = new Map<string, boolean>()
   #kind = ''
   readonly #parked: (() => void)[] = []
   /** The number of messages that are being handled, except for the parked ones. */
@@ -139,8 +139,8 @@ export class Copy implements ProxyHandler {
     try {
       const response = await this.#withFreePool(send)
       Object.assign(turn, { isAnswered: true, activeMs: performance.now() })
-      await this.#untilFinished(turn, this.#lingers.get(kind) === false ? 0 : TRAIL_MS)
-      if (!this.#lingers.has(kind) && isTypical(response)) this.#lingers.set(kind, false)
+      await this.#untilFinished(turn, this.lingers.get(kind) === false ? 0 : TRAIL_MS)
+      if (!this.lingers.has(kind) && isTypical(response)) this.lingers.set(kind, false)
       const { session, ending: text } = treatment
       if (session !== undefined) await this.#step(turn, session, { text }, () => session.query(text))
       return response
@@ -164,7 +164,7 @@ export class Copy implements ProxyHandler {
     let [isAnswered, activeMs] = [false, 0]
     this.#kind = kind
     this.#relay = async (...given) => {
-      if (isAnswered) this.#lingers.set(kind, true)
+      if (isAnswered) this.lingers.set(kind, true)
       return relay(...given).finally(() => {
         activeMs = performance.now()
       })
@@ -175,12 +175,12 @@ export class Copy implements ProxyHandler {
       const response = await this.#withFreePool(send)
       ;[isAnswered, activeMs] = [true, performance.now()]
       for (;;) {
-        const quietMs = open().length > 0 ? LEFT_OPEN_MS : this.#lingers.get(kind) === false ? 0 : TRAIL_MS
+        const quietMs = open().length > 0 ? LEFT_OPEN_MS : this.lingers.get(kind) === false ? 0 : TRAIL_MS
         const leftMs = activeMs + quietMs - performance.now()
         if (this.#busy === 0 && leftMs <= 0) break
         await this.#changed(this.#busy > 0 ? 100 : leftMs)
       }
-      if (!this.#lingers.has(kind) && response.status === action.status) this.#lingers.set(kind, false)
+      if (!this.lingers.has(kind) && response.status === action.status) this.lingers.set(kind, false)
       return response
     } finally {
       this.#relay = undefined
@@ -287,7 +287,7 @@ export class Copy implements ProxyHandler {
       if (starts < 2) this.#ownStarts.add(shape)
       return this.#turn ?? 'alone'
     }
-    if (isOwn) this.#lingers.set(this.#kind, true)
+    if (isOwn) this.lingers.set(this.#kind, true)
     this.#idleStarts.set(shape, starts + (this.phase === 'learning' ? 2 : 1))
     if (this.phase === 'learning') return 'background'
     this.#busy -= 1
@@ -313,7 +313,7 @@ export class Copy implements ProxyHandler {
     const before = unit.before.splice(0).join('; ')
     const writes = unit.owesCommit || commitsItself(statement.text, interception.catalog())
     const holdsCommit = session.status === 'I' && writes
-    if (turn.isAnswered) this.#lingers.set(this.#kind, true)
+    if (turn.isAnswered) this.lingers.set(this.#kind, true)
     const sent = {
       ...statement,
       autocommit: holdsCommit,

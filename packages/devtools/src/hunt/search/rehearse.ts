@@ -30,6 +30,12 @@ export function unknown(reason: string): Declined {
   return { kind: 'unknown', reason }
 }
 
+interface Runs {
+  /** Enough for the serial orders, the suggested schedules, and an interruption before each write. */
+  readonly likely: number
+  readonly needed: number
+}
+
 interface SerialRun {
   readonly results: Run['results']
   readonly steps: readonly Step[]
@@ -72,7 +78,7 @@ export function rehearse(
   { scenario, expected = [] }: Search,
   twice: boolean,
   used: Set<string>,
-): Promise<number | Declined> {
+): Promise<Runs | Declined> {
   const [first, second] = scenario.actions
   return withSerialRuns(race, async (runSerially) => {
     const runOrder = async (order: number[]): Promise<SerialRun> => {
@@ -89,11 +95,10 @@ export function rehearse(
       return unknown('this copy did not send the recorded statements')
     if (twice && (await runOrder([0, 1])).steps.length !== run.steps.length)
       return unknown('two serial runs sent different statements')
-    const runsFor = (other: SerialRun): number =>
-      Math.max(
-        run.steps.length > SHORT.steps ? 0 : SHORT.runs,
-        GUESSED_RUNS + windowsOf(run.sent[0]).length + windowsOf(other.sent[1]).length,
-      )
+    const runsFor = (other: SerialRun): Runs => {
+      const likely = GUESSED_RUNS + windowsOf(run.sent[0]).length + windowsOf(other.sent[1]).length
+      return { likely, needed: Math.max(likely, run.steps.length > SHORT.steps ? 0 : SHORT.runs) }
+    }
     if (deviationOf(second, run, 1) === undefined) return runsFor(run)
     const reversed = await runOrder([1, 0])
     const other = deviationOf(second, reversed, 1)

@@ -107,6 +107,7 @@ export class Searcher {
     this.#application = application
     this.#store = storeOf(application.database)
     const [{ copy: a }, { copy: b }] = application.servers
+    b.lingers = a.lingers
     if (application.hasOutside) [a.rival, b.rival] = [b, a]
   }
 
@@ -235,8 +236,11 @@ export class Searcher {
   async #attempt(search: Search, setting: Setting, endMs: number, used: Set<string>): Promise<SearchAttempt> {
     const { scenario, stopsEarly = false } = search
     const race = await this.#prepare(scenario, setting)
-    const needed = await rehearse(race, search, setting === 'no cache', used)
-    if (typeof needed !== 'number') return needed
+    // Each fork starts from the same memory, so it cannot fill a cache for the next one.
+    const mayCache = setting === 'no cache' && scenario.actions[0].image === undefined
+    const runs = await rehearse(race, search, mayCache, used)
+    if ('reason' in runs) return runs
+    const { likely, needed } = runs
     const options = resolveRaceOptions('hunt', {
       schedules: needed,
       stallTimeoutMs: STALL_MS,
@@ -255,10 +259,12 @@ export class Searcher {
     // Check that the requests still work. A token may have expired during the search, for example.
     const stillUsed = new Set<string>()
     const afterwards = await rehearse(race, search, false, stillUsed)
-    if (typeof afterwards !== 'number') return unknown(`after the search, ${afterwards.reason}`)
+    if ('reason' in afterwards) return unknown(`after the search, ${afterwards.reason}`)
     for (const table of used) if (!stillUsed.has(table)) this.#cachedTables.add(table)
-    if (finding !== undefined)
-      this.#found.set(search.key, { ...found, scenario, setting, schedules: options.schedules })
+    // A remedy must survive the likely schedules, and twice as many as the findings took.
+    const took = Math.max(...findingsIn(report).map(({ run }) => run))
+    const schedules = search.options.schedules ?? Math.min(needed, Math.max(likely, 2 * took))
+    if (finding !== undefined) this.#found.set(search.key, { ...found, scenario, setting, schedules })
     const remedies =
       wantsRemedies(report, options) && finding?.harm !== 'body'
         ? await tryRemedies(
