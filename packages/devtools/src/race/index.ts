@@ -9,7 +9,7 @@ export type { PriorityBound, RaceFinding, RaceReport, ReportedStep } from './rep
 export { type RaceHtmlOptions, raceHtml } from './report/report-html.ts'
 export { type RenderOptions, renderReport } from './report/report-terminal.ts'
 export type { SourceLocation } from './report/source-location.ts'
-export type { WaitEdge } from './scheduler/scheduler.ts'
+export type { WaitEdge } from './scheduler/run-record.ts'
 export type { Step, StepKind } from './scheduler/task.ts'
 export { yieldPoint } from './scheduler/yield-point.ts'
 export { decodeSchedule, encodeSchedule } from './search/schedule-encoding.ts'

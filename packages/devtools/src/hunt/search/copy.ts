@@ -4,7 +4,7 @@
  * scheduler. Background work waits before its first statement, where it holds no lock, and runs between schedules.
  */
 import { setTimeout as delay } from 'node:timers/promises'
-import type { Interception } from '../../race/postgres/intercept-pg.ts'
+import { ENDS_TRANSACTION, type Interception } from '../../race/postgres/enqueue-query.ts'
 import { sortUnordered } from '../../race/postgres/unordered-rows.ts'
 import { hasSqlState } from '../../race/refusal.ts'
 import { currentTask, type Step, type Task } from '../../race/scheduler/task.ts'
@@ -61,8 +61,6 @@ const OUTSIDE_LOCK_MS = { min: 400, max: 5_000 }
 const BACKLOG_MS = 20
 const DRAIN_MS = 5_000
 const OPENS: readonly StatementKind[] = ['begin', 'set transaction', 'savepoint', 'commit', 'rollback']
-/** The SQLSTATE for a procedure that tries to commit inside the transaction that we have added. */
-const ENDS_TRANSACTION = '2D000'
 
 export class Copy implements ProxyHandler {
   /** Set while a search runs. */

@@ -9,7 +9,7 @@
 
 import { isHoldfastError, messageOf } from 'holdfast/internal'
 import { exploreOnce } from '../../race/explore.ts'
-import type { Interception } from '../../race/postgres/intercept-pg.ts'
+import type { Interception } from '../../race/postgres/enqueue-query.ts'
 import { type Race, resolveRaceOptions } from '../../race/race.ts'
 import { type Proposal, propose } from '../../race/remedy/propose.ts'
 import { tryRemedies } from '../../race/remedy/try-remedies.ts'

@@ -1,5 +1,5 @@
 /** Changes the statements of a request at the wire, to try a remedy without changing the application. */
-import type { InterceptedTrial } from '../../race/postgres/intercept-pg.ts'
+import type { InterceptedTrial } from '../../race/postgres/enqueue-query.ts'
 import { hasSqlState } from '../../race/refusal.ts'
 import type { Task } from '../../race/scheduler/task.ts'
 import { analyze } from '../../sql/analyze.ts'

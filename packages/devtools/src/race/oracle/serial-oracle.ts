@@ -1,5 +1,5 @@
 import { httpStatusOf, isRefusal, isRefusingResponse } from '../refusal.ts'
-import type { Run } from '../scheduler/scheduler.ts'
+import type { Run } from '../scheduler/run-record.ts'
 import type { OrderOutcome } from './difference.ts'
 import { type RunOutcome, sameOutcome } from './outcome.ts'
 

@@ -9,7 +9,7 @@ import { changesColumnsOf, isBookkeeping, isWrite, mayTouchSameRow } from '../..
 import { analyze, isOpenAfter } from '../../sql/analyze.ts'
 import type { SqlCatalog } from '../../sql/catalog.ts'
 import type { OutcomeChange } from '../oracle/difference.ts'
-import type { WaitEdge } from '../scheduler/scheduler.ts'
+import type { WaitEdge } from '../scheduler/run-record.ts'
 import type { Step } from '../scheduler/task.ts'
 import type { Advice, RaceAnomaly } from './remedy-result.ts'
 import { numberedColumn, type RowAccess, rowAccessesOf, touchSameRows } from './row-access.ts'

@@ -39,65 +39,14 @@
  * tasks. If no idle task continues, it records a deadlock and fails the statement that was blocked last.
  */
 
-import { HoldfastError, isHoldfastError, messageOf, toInspectable } from 'holdfast/internal'
-import { writesOrCommits } from '../../sql/analyze.ts'
-import { isDatabaseRefusal } from '../refusal.ts'
+import { HoldfastError, isHoldfastError } from 'holdfast/internal'
 import { callSiteText } from './call-site.ts'
 import { deadlockError, type LockWaitDetector } from './lock-wait-detector.ts'
 import { eventLoopTurn, realNow } from './real-time.ts'
-import { type DriverClient, type LeftState, type Op, outsideTask, type Step, stepOf, Task } from './task.ts'
+import { type Choose, type Run, recordAndSettle, type WaitEdge } from './run-record.ts'
+import { type DriverClient, type Op, outsideTask, type Step, stepOf, Task } from './task.ts'
+import { catchUncaughtErrors } from './uncaught-errors.ts'
 import { setRunningTask } from './watchdog.ts'
-
-/**
- * Returns the task that takes the next step, or undefined if the wanted task is not ready.
- * @param last the task that took the previous step
- * @param at the number of choices made so far
- * @param unended the tasks that have not ended or still have a statement to send
- */
-export type Choose = (
-  ready: readonly number[],
-  last: number | undefined,
-  at: number,
-  unended: readonly number[],
-) => number | undefined
-
-export interface WaitEdge {
-  readonly task: string
-  readonly waitsFor: readonly string[]
-  readonly statement: string
-}
-
-/** The effect of choosing one task to take the next step. */
-export interface Transition {
-  /** The operation that was sent. Undefined if this choice only started the task. */
-  readonly op: Op | undefined
-  /** True if a lock wait ended, a timeout fired or a deadlock occurred right after this step. */
-  readonly affectedOthers: boolean
-}
-
-/** The record of one executed schedule. */
-export interface Run {
-  readonly choices: readonly number[]
-  /** For each choice, the tasks that were ready. */
-  readonly ready: readonly (readonly number[])[]
-  /** One entry for each choice. */
-  readonly transitions: readonly Transition[]
-  readonly steps: readonly Step[]
-  readonly results: readonly ({ readonly value: unknown } | { readonly error: unknown })[]
-  readonly deadlock: readonly WaitEdge[] | undefined
-  /** The latest time on any task's clock at the end of the run. */
-  readonly endMs: number
-  /** True if a task asked `Date` for the time. */
-  readonly hasReadDate: boolean
-  /** For each task, the last refusal by the database, such as a unique violation. See `Task.refusal`. */
-  readonly refusals: readonly unknown[]
-  /** Detects tasks that released a connection in the middle of a transaction. See `Task.leftOpen`. */
-  readonly leftOpen: readonly (Task['leftOpen'] | undefined)[]
-  /** For each task, the locks and settings that it left in a pool. `PgBackend.settle` may add entries. */
-  readonly leftStates: readonly (readonly LeftState[])[]
-  /** For each task, the servers that it contacted outside the scheduler's control. */
-  readonly outside: readonly (readonly string[])[]
-}
 
 interface SchedulePlan {
   readonly names: readonly string[]
@@ -152,7 +101,7 @@ export class RaceScheduler {
     const ready: number[][] = []
     const transitions: { op: Op | undefined; affectedOthers: boolean }[] = []
     const started = this.#started
-    const restoreListeners = this.#catchUncaughtErrors()
+    const restoreListeners = catchUncaughtErrors(() => this.#running)
     try {
       for (;;) {
         this.#checkStepLimit()
@@ -245,20 +194,6 @@ export class RaceScheduler {
       await eventLoopTurn()
   }
 
-  /**
-   * Treats unhandled rejections and uncaught exceptions as failures of the task that ran last. In production
-   * they would crash the process. Returns a function that restores the previous listeners.
-   */
-  #catchUncaughtErrors(): () => void {
-    const note = (error: unknown): void => {
-      if (this.#running !== undefined) this.#running.escaped ??= { error: toInspectable(error) }
-    }
-    const undo = UNCAUGHT_EVENTS.map((event) => listenAlone(event, note))
-    return () => {
-      for (const step of undo) step()
-    }
-  }
-
   #begin(task: Task): void {
     this.#setRunning(task)
     task.run(this.#plan.bodies[task.index] as () => unknown)
@@ -327,27 +262,7 @@ export class RaceScheduler {
     task.sent.splice(task.sent.indexOf(op), 1)
     task.virtualMs += op.kind === 'statement' ? (this.#plan.statementMs ?? 1) : 0
     task.clockMs = Math.max(task.clockMs, this.#plan.nowMs() + task.pausedMs)
-    if ('error' in answer) {
-      step.error = errorText(answer.error)
-      if (op.kind === 'statement') {
-        task.databaseError = answer.error
-        task.refusal = isDatabaseRefusal(answer.error) ? answer.error : undefined
-      }
-      op.reject(answer.error)
-    } else {
-      if (op.kind === 'statement') {
-        step.result = stepResultOf(answer.value)
-        // A successful write or COMMIT clears the earlier refusal. The COMMIT of a failed transaction does
-        // not count, because the server rolls back instead.
-        if (
-          task.databaseError !== undefined &&
-          writesOrCommits(op.text) &&
-          step.result?.command !== 'ROLLBACK'
-        )
-          task.clearErrors()
-      }
-      op.resolve(answer.value)
-    }
+    recordAndSettle(task, op, step, answer)
     await this.#runUntilWaiting(task)
   }
 
@@ -496,21 +411,6 @@ export class RaceScheduler {
   }
 }
 
-const UNCAUGHT_EVENTS = ['unhandledRejection', 'uncaughtException'] as const
-
-function listenAlone(
-  event: (typeof UNCAUGHT_EVENTS)[number],
-  listener: (error: unknown) => void,
-): () => void {
-  const others = process.rawListeners(event) as (typeof listener)[]
-  process.removeAllListeners(event)
-  process.on(event as 'uncaughtException', listener)
-  return () => {
-    process.off(event, listener)
-    for (const other of others) process.on(event as 'uncaughtException', other)
-  }
-}
-
 function indexOf({ index }: Task): number {
   return index
 }
@@ -529,15 +429,4 @@ function uncontrolled(task: Task, began: Error): Error {
     },
     { cause: began },
   )
-}
-
-function errorText(thrown: unknown): string {
-  const { code } = (toInspectable(thrown) ?? {}) as { code?: unknown }
-  return typeof code === 'string' ? `${code} ${messageOf(thrown)}` : messageOf(thrown)
-}
-
-// biome-ignore lint/suspicious/noExplicitAny: the driver returns an array for a multi-statement query
-function stepResultOf(value: any): Step['result'] {
-  const result = Array.isArray(value) ? value.at(-1) : value
-  return { command: result?.command, rowCount: result?.rowCount, rows: (result?.rows ?? []).slice(0, 5) }
 }

@@ -5,7 +5,7 @@
  */
 import { classifyStatement, type StatementEffect } from '../../sql/classify-statement.ts'
 import type { Relations } from '../../sql/relations.ts'
-import type { Transition } from '../scheduler/scheduler.ts'
+import type { Transition } from '../scheduler/run-record.ts'
 import type { DriverClient, Op } from '../scheduler/task.ts'
 
 /** A step with the footprint `everything` conflicts with all other steps. */

@@ -15,7 +15,7 @@
  */
 
 import { HoldfastError } from 'holdfast/internal'
-import type { Choose, Run } from '../scheduler/scheduler.ts'
+import type { Choose, Run } from '../scheduler/run-record.ts'
 import { type Footprint, independent } from './footprint.ts'
 import { preemptions } from './schedule-encoding.ts'
 

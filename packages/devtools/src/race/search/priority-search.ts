@@ -1,6 +1,6 @@
 /** Probabilistic concurrency testing (PCT): random schedules with a known chance of finding simple races. */
 import type { PriorityBound } from '../report/report.ts'
-import type { Choose } from '../scheduler/scheduler.ts'
+import type { Choose } from '../scheduler/run-record.ts'
 
 const DEPTHS = [2, 3]
 

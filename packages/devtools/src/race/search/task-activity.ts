@@ -2,7 +2,7 @@ import { hasKind, writesRows } from '../../sql/analyze.ts'
 import { toPlainValue } from '../oracle/plain-value.ts'
 import { httpStatusOf } from '../refusal.ts'
 import type { TaskActivity } from '../report/report.ts'
-import type { Run } from '../scheduler/scheduler.ts'
+import type { Run } from '../scheduler/run-record.ts'
 import type { Step } from '../scheduler/task.ts'
 
 export function activityOf(

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { seeded, seedOf } from '../../../src/race/scheduler/random.ts'
-import type { Choose } from '../../../src/race/scheduler/scheduler.ts'
+import type { Choose } from '../../../src/race/scheduler/run-record.ts'
 import { byPriority, PrioritySearch } from '../../../src/race/search/priority-search.ts'
 
 const TASKS = 2
