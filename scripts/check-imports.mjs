@@ -17,7 +17,7 @@ const LAYERS = {
     ['cli'],
     ['index.ts', 'internal.ts'],
   ],
-  devtools: [['sql', 'html'], ['race'], ['hunt'], ['index.ts', 'cli']],
+  devtools: [['sql'], ['race'], ['hunt'], ['index.ts', 'cli']],
 }
 
 /** Only the command line chooses an adapter. Other code receives a store, a broker or a lock engine. */

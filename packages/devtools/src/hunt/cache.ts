@@ -58,7 +58,7 @@ export class HuntCache {
     if (result.kind === 'unknown' && result.findings.every(({ file }) => file === undefined))
       delete this.#stored.pairs[pair.id]
     else this.#stored.pairs[pair.id] = { key: this.#keyOf(pair, settings), result }
-    this.#write()
+    writeFileSync(this.path('hunt.json'), JSON.stringify(this.#stored))
   }
 
   /** Returns the cache key, which includes a hash of the source files. */
@@ -76,10 +76,6 @@ export class HuntCache {
       ]),
       this.#sources,
     ])
-  }
-
-  #write(): void {
-    writeFileSync(this.path('hunt.json'), JSON.stringify(this.#stored))
   }
 }
 

@@ -27,7 +27,7 @@ import {
 import { statementsOf } from '../sql/analyze.ts'
 import { EMPTY_CATALOG, type SqlCatalog } from '../sql/catalog.ts'
 import { shapeOf } from '../sql/format.ts'
-import { userOf as senderOf, withCredentialsOf } from './credentials.ts'
+import { userOf, withCredentialsOf } from './credentials.ts'
 import { digest, type RecordedCall } from './model.ts'
 
 /** Two calls to interleave. The search starts from the rows that were recorded before the first call. */
@@ -55,7 +55,7 @@ export function predict(calls: readonly RecordedCall[]): Pair[] {
   const profiles = kinds.map(([label, all]) => ({
     label,
     all: all
-      .map((call) => ({ call, path: pathOf(call), user: userOf(call), uses: usesOf(call) }))
+      .map((call) => ({ call, path: pathOf(call), user: userOf(call.request), uses: usesOf(call) }))
       // A call with a 4xx status matters only if it writes, for example to count failed logins.
       .filter(({ call, uses }) => call.status < 400 || (call.status < 500 && uses.some((use) => use.writes))),
   }))
@@ -211,10 +211,13 @@ function suspectsOf(ones: readonly Profile[], others: readonly Profile[]): Suspe
 function withOtherUser(call: RecordedCall, calls: readonly RecordedCall[]): Variant[] {
   const [other] = calls
     .filter(
-      (one) => one.script === call.script && one.status < 400 && ![userOf(call), ''].includes(userOf(one)),
+      (one) =>
+        one.script === call.script &&
+        one.status < 400 &&
+        ![userOf(call.request), ''].includes(userOf(one.request)),
     )
     .sort((a, b) => distance(a, call) - distance(b, call))
-  if (call.request === undefined || other?.request === undefined || userOf(call) === '') return []
+  if (call.request === undefined || other?.request === undefined || userOf(call.request) === '') return []
   return [[call, { ...call, request: withCredentialsOf(call.request, other.request) }]]
 }
 
@@ -328,10 +331,6 @@ export function kindsOf(calls: readonly RecordedCall[]): [label: string, calls: 
 /** Returns a digest that is equal for calls that took the same path through the code. */
 export function pathOf(call: RecordedCall): string {
   return digest([call.status, kindOf(call)])
-}
-
-function userOf({ request }: RecordedCall): string {
-  return senderOf(request)
 }
 
 function distance(a: RecordedCall, b: RecordedCall): number {

@@ -203,7 +203,7 @@ function problemsOf(
   if (calls.length === 0)
     problems.push(
       hasServer
-        ? 'no request was recorded: send requests to $APP_URL, or through the test client of Django, Flask or Starlette'
+        ? 'no request was recorded: send requests to $APP_URL, or call a Django, Flask or FastAPI application in the tests'
         : 'no request was recorded: call a Node, Django, Flask, FastAPI or Rails application in the command, use --serve, or wrap calls in hunt.operation',
     )
   else if (!calls.some(({ statements, status }) => statements.length > 0 && status < 400))

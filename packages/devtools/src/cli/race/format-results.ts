@@ -2,10 +2,10 @@
 import { readFileSync } from 'node:fs'
 import { relative } from 'node:path'
 import { oneLine, printable } from 'holdfast/internal'
-import { escapeText } from '../../html/svg-text.ts'
 import { titleOf as findingTitle, raceLines } from '../../hunt/report/terminal.ts'
 import { type RaceReport, renderReport } from '../../race/index.ts'
 import { headline } from '../../race/report/difference-text.ts'
+import { escapeText } from '../../race/report/escape-text.ts'
 import type { CrashResult } from '../hunt/search-recorded.ts'
 
 /** A race test that could not be run, or a file that could not be loaded. */

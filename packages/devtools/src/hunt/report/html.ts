@@ -1,6 +1,6 @@
 /** Renders the results of a hunt as one page that loads nothing, with the colors and type of the studio. Pure. */
 import { plural } from 'holdfast/internal'
-import { cut, escapeText as escaped } from '../../html/svg-text.ts'
+import { cut, escapeText as escaped } from '../../race/report/escape-text.ts'
 import type { HuntFinding } from '../finding.ts'
 import {
   countTexts,

@@ -1,5 +1,5 @@
 import { oneLine } from 'holdfast/internal'
-import { escapeText } from '../../html/svg-text.ts'
+import { escapeText } from '../../race/report/escape-text.ts'
 import {
   coverageNotes,
   fails,

@@ -1,6 +1,6 @@
 /** Formats the results of a hunt for a terminal. Paths and commands are never broken across lines. Pure. */
 import { oneLine, plural } from 'holdfast/internal'
-import { cut } from '../../html/svg-text.ts'
+import { cut } from '../../race/report/escape-text.ts'
 import { type HuntFinding, hasSameLines, shownSteps } from '../finding.ts'
 import {
   countTexts,

@@ -17,6 +17,7 @@ import { type RemedyResult, recommended } from '../../race/report/remedy-result.
 import { wantsRemedies, withRemedies } from '../../race/report/report.ts'
 import { realNow, wallClock } from '../../race/scheduler/real-time.ts'
 import type { Exploration } from '../../race/search/explorer.ts'
+import { CACHE_MS } from '../../race/search/schedule-runner.ts'
 import { issuedBy, withRenewedCredentials } from '../credentials.ts'
 import { type DatabaseState, type TableCache, writeDatabaseState } from '../database-state.ts'
 import { findingsIn, withHarmlessRemovals } from '../finding.ts'
@@ -77,7 +78,7 @@ type Setting = (typeof SETTINGS)[number]
 
 /** The runs of a brief search, of which four are serial. */
 export const BRIEF_RUNS = 10
-const CACHE_MS = 10 * 60_000
+
 interface Found extends Exploration {
   readonly scenario: HuntScenario
   readonly setting: Setting

@@ -1,9 +1,9 @@
 /** Describes a finding in plain sentences that include the actual values. */
 
 import { oneLine, plural } from 'holdfast/internal'
-import { cut } from '../../html/svg-text.ts'
 import { fieldChanges, harmOf, type OutcomeChange } from '../oracle/difference.ts'
 import { byHarm } from '../oracle/harm.ts'
+import { cut } from './escape-text.ts'
 import type { RaceFinding } from './report.ts'
 
 /** Marks the summary row of a large table, as in `account (unchanged)`. */

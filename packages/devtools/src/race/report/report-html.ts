@@ -8,9 +8,8 @@ import {
   text,
 } from 'holdfast/internal'
 import * as v from 'valibot'
-import { factsList, htmlPage } from '../../html/html-page.ts'
-import { escapeText } from '../../html/svg-text.ts'
 import { changeText, headline } from './difference-text.ts'
+import { escapeText } from './escape-text.ts'
 import { remedyText } from './remedy-result.ts'
 import type { RaceFinding, RaceReport, ReportedStep } from './report.ts'
 import { isReport } from './report.ts'
@@ -65,20 +64,24 @@ export function raceHtml(reports: readonly RaceReport[], options: RaceHtmlOption
   const found = reports.filter(({ finding }) => finding !== undefined)
   const withoutFinding = reports.every(({ ok }) => ok) ? VERDICTS.clean : VERDICTS.untested
   const { word, meaning, colour } = found.length > 0 ? VERDICTS.found : withoutFinding
-  return htmlPage({
-    title: `${word}: ${title}`,
-    colour,
-    style: STYLE,
-    body: `<h1>${escapeText(title)}</h1>
+  const facts = Object.entries({
+    races: reports.length,
+    found: found.length,
+    schedules: reports.reduce((n, { coverage }) => n + coverage.schedules, 0).toLocaleString('en'),
+    time: `${reports.reduce((n, { coverage }) => n + coverage.seconds, 0).toFixed(2)} s`,
+  }).map(([name, value]) => `<div><dt>${name}</dt><dd>${value}</dd></div>`)
+  return `<!doctype html>
+<html lang="en">
+<meta charset="utf-8">
+<meta name="viewport" content="width=device-width, initial-scale=1">
+<title>${word}: ${escapeText(title)}</title>
+<style>:root { --verdict: ${colour} }${STYLE}</style>
+<h1>${escapeText(title)}</h1>
 <div class="verdict"><b>${word}</b><div>${meaning}</div>
-${factsList([
-  ['races', String(reports.length)],
-  ['found', String(found.length)],
-  ['schedules', reports.reduce((n, { coverage }) => n + coverage.schedules, 0).toLocaleString('en')],
-  ['time', `${reports.reduce((n, { coverage }) => n + coverage.seconds, 0).toFixed(2)} s`],
-])}</div>
-${contents(reports)}${reports.map(section).join('\n')}`,
-  })
+<dl>${facts.join('')}</dl></div>
+${contents(reports)}${reports.map(section).join('\n')}
+</html>
+`
 }
 
 /** Renders a table of contents if there are several races. */
@@ -224,6 +227,19 @@ function outcomes(report: RaceReport, finding: RaceFinding): string {
 }
 
 const STYLE = `
+body { font: 16px/1.5 system-ui, sans-serif; margin: 0 auto; padding: 1rem; max-width: 70rem; color: #111827; background: #fff }
+h1 { font-size: 1.3rem; overflow-wrap: anywhere; margin: 0 0 .5rem }
+.verdict { border-left: .5rem solid var(--verdict); padding: .5rem 1rem; background: #f9fafb; margin-bottom: 1rem }
+.verdict b { color: var(--verdict); font-size: 1.3rem }
+dl { display: flex; flex-wrap: wrap; gap: .5rem 2rem; margin: .5rem 0 0 }
+dt { color: #6b7280; font-size: .85rem } dd { margin: 0; font-weight: 600 }
+section { border-top: 1px solid #e5e7eb; padding: 1rem 0 }
+h2 { font-size: 1.1rem; margin: 0 0 .25rem }
+p { margin: .25rem 0 .75rem; overflow-wrap: anywhere; max-width: 60rem }
+.scroll { overflow-x: auto }
+table { border-collapse: collapse; font-size: .9rem }
+th, td { text-align: left; padding: .2rem .9rem .2rem 0; border-bottom: 1px solid #f3f4f6; vertical-align: top }
+th { color: #6b7280; font-weight: 500 }
 code, .data { font: .85rem/1.4 ui-monospace, monospace; overflow-wrap: anywhere }
 .steps { width: 100%; table-layout: fixed; border-collapse: separate; border-spacing: .5rem .15rem; margin: 0 -.5rem }
 .steps th:first-child { width: 1.5rem; text-align: right }

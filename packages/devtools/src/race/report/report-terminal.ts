@@ -9,8 +9,8 @@ import {
   text,
 } from 'holdfast/internal'
 import * as v from 'valibot'
-import { cut } from '../../html/svg-text.ts'
 import { changeText, headline, missingSerialError } from './difference-text.ts'
+import { cut } from './escape-text.ts'
 import { isReport, type RaceFinding, type RaceReport, type ReportedStep } from './report.ts'
 import {
   activityTexts,

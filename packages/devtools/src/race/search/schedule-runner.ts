@@ -27,7 +27,7 @@ import { chooseOf, type UnitResult, type WorkUnit } from './work-unit.ts'
 /** How many serial orders are rerun to confirm a finding. Rerunning all could outlast the search itself. */
 const CHECKED_ORDERS = 6
 /** How far the tasks' clock advances between runs to make in-memory caches expire. */
-const CACHE_MS = 10 * 60_000
+export const CACHE_MS = 10 * 60_000
 /** How many replays must show the same difference. One further replay may differ. */
 const REPLAYS = 3
 /** How often a serial order is rerun before the first finding, and how often if there is a sign of chance. */

@@ -1,6 +1,6 @@
 import { printable } from 'holdfast/internal'
 
-/** Escapes text for an SVG or HTML element, or for an attribute in double quotes. */
+/** Escapes text for an XML or HTML element, or for an attribute in double quotes. */
 export function escapeText(text: string): string {
   return printable(text)
     .replace(/&/g, '&amp;')
