@@ -9,7 +9,11 @@ import type { RecordedCall } from './model.ts'
  * `GET /users/*.json`. Not every framework names its routes, and a label must stay the same from run to run,
  * because it names race files. Pure.
  */
-export function labelOf({ name, statements }: Pick<RecordedCall, 'name' | 'statements'>): string {
+export function labelOf({
+  name,
+  route,
+  statements,
+}: Pick<RecordedCall, 'name' | 'route' | 'statements'>): string {
   const sent = statements.flatMap(({ text, values }) => [
     ...values,
     ...literalsOf(text).map((one) => one.replace(/^'|'$/g, '')),
@@ -20,7 +24,7 @@ export function labelOf({ name, statements }: Pick<RecordedCall, 'name' | 'state
   // A route may use its own words as values, as `/orders/7/cancel` does if it logs its action.
   const isParameter = (text: string, at: number): boolean =>
     /^[a-z_-]*$/i.test(text)
-      ? at > 1 && text !== '' && lookedUp.includes(text.toLowerCase())
+      ? !route && at > 1 && text !== '' && lookedUp.includes(text.toLowerCase())
       : sent.includes(text)
   return name
     .split('/')

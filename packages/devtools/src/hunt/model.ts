@@ -102,6 +102,8 @@ export interface CallStart extends Pick<Action, 'image'> {
 }
 
 export interface CallEnd extends Pick<Action, 'name' | 'request' | 'status'> {
+  /** The pattern of the route. */
+  readonly route?: string | undefined
   readonly issued?: IssuedCredentials | undefined
 }
 

@@ -243,10 +243,10 @@ class Recorder {
       },
       handlersOf: (channel) => ({
         begin: (begun: CallStart) => this.#begin(channel(), begun),
-        end: ({ id, route, answer, ...ended }: AdapterEnd) =>
+        end: ({ id, answer, ...ended }: AdapterEnd) =>
           this.#end(id, {
             ...ended,
-            name: ended.name ?? requestNameOf(ended.request as HttpRequest, route),
+            name: ended.name ?? requestNameOf(ended.request as HttpRequest, ended.route),
             issued: answer && issuedBy(answer.headers, answer.body),
           }),
         obstacle: (text: string) => void callOf(channel())?.obstacles.add(text),
@@ -327,11 +327,9 @@ class Recorder {
 }
 
 /** An adapter's report at the end of a request or an operation. */
-export interface AdapterEnd extends Pick<CallEnd, 'request' | 'status'> {
+export interface AdapterEnd extends Pick<CallEnd, 'request' | 'route' | 'status'> {
   readonly id: number
   readonly name?: string
-  /** The pattern of the route. */
-  readonly route?: string | undefined
   readonly answer?: { readonly headers: Readonly<Record<string, unknown>>; readonly body: string }
 }
 
