@@ -66,3 +66,17 @@ it('forks a test of FastAPI, with its event loop and the prepared statements of 
   const repaired = await user.run(args, { ...env, FIXED: '1' })
   expect(repaired.code, repaired.all).toBe(0)
 })
+
+it('runs the tests once for each batch of images, and tries remedies on forks', async () => {
+  const { run, folder } = await shop()
+  // A process of this size leaves room for one image at a time.
+  writeFileSync(
+    folder.file('conftest.py'),
+    'import resource, types\nresource.getrusage = lambda _: types.SimpleNamespace(ru_maxrss=2**45)',
+  )
+  const pytest = ['python', '-m', 'pytest', 'flask_forks.py', '-k', 'not thread']
+  const { out, err, all } = await run(['hunt', '--json', '--', ...pytest], env)
+  expect(err.match(/to fork at 1 call/g), all).toHaveLength(3)
+  const remedy = expect.stringContaining('FOR UPDATE in the transaction that writes')
+  expect(JSON.parse(out).races, all).toMatchObject([{ remedy }, { remedy }, { remedy }])
+})

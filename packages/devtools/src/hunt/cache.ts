@@ -16,6 +16,8 @@ export type CachedPairResult = Progress & {
   readonly findings: readonly HuntFinding[]
   /** The results so far, one for each entry of `Pair.variants`. */
   readonly variants?: readonly CachedPairResult[]
+  /** True if the pair has had its brief search, so that the next run can go deeper. */
+  readonly isBegun?: boolean
   /** Observations that are not findings. */
   readonly remarks?: readonly string[]
 }

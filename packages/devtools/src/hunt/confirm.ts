@@ -141,8 +141,9 @@ export class Confirmation {
         ({ pair }) => pair.id,
       ).values(),
     ].map(([job]) => job as Job)
-    this.#unseen = new Set(best.length > 1 && options.schedules !== BRIEF_RUNS ? best : [])
-    const forked = [...new Set([...best, ...open])].filter(({ variant }) => variant[0].image !== undefined)
+    const unseen = best.filter(({ pair }) => !options.known.get(pair)?.isBegun)
+    this.#unseen = new Set(best.length > 1 && options.schedules !== BRIEF_RUNS ? unseen : [])
+    const forked = [...new Set([...unseen, ...open])].filter(({ variant }) => variant[0].image !== undefined)
     const needs = forked.map(({ pair, variant }) =>
       imagesOf(pair.names[1] === CRASH ? crashScenarioOf(variant[0], recording.calls) : { actions: variant }),
     )
@@ -178,6 +179,7 @@ export class Confirmation {
     const runs = results.reduce((sum, one) => sum + (one.kind === 'clean' ? one.runs : 0), 0)
     const all = {
       variants: results,
+      isBegun: ![...this.#unseen].some((job) => job.pair === pair),
       findings: this.#findingsOf(pair),
       remarks: [...new Set(results.flatMap(({ remarks = [] }) => remarks))],
     }

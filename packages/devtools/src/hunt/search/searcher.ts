@@ -119,7 +119,7 @@ export class Searcher {
     let apart: PairVerdict | undefined
     const used = new Set<string>()
     blocked.clear()
-    for (const setting of new Set([this.#setting, ...SETTINGS])) {
+    for (const setting of this.#settingsFor(search.scenario)) {
       if (setting === 'new login' && search.scenario.actions.every(({ login }) => login === undefined))
         continue
       let isFinal = false
@@ -141,7 +141,7 @@ export class Searcher {
     const [server, reader] = [servers[0], new RowReader(database)]
     let verdict: CrashVerdict | undefined
     blocked.clear()
-    for (const setting of new Set([this.#setting, ...SETTINGS])) {
+    for (const setting of this.#settingsFor(scenario)) {
       if (setting === 'new login' && scenario.actions[0].login === undefined) continue
       const clock = this.#clockOf(scenario, setting)
       const actions: Action[] = []
@@ -206,6 +206,11 @@ export class Searcher {
     }
   }
 
+  /** Each fork starts from the same memory and has the real clock, so one setting is as good as another. */
+  #settingsFor({ actions: [{ image }] }: HuntScenario | CrashScenario): Iterable<Setting> {
+    return image === undefined ? new Set([this.#setting, ...SETTINGS]) : ['warm cache']
+  }
+
   /** If equal runs had different outcomes, searches again without the places that vary by chance. */
   async #attemptTwice(
     search: Search,
@@ -237,9 +242,7 @@ export class Searcher {
   async #attempt(search: Search, setting: Setting, endMs: number, used: Set<string>): Promise<SearchAttempt> {
     const { scenario, stopsEarly = false } = search
     const race = await this.#prepare(scenario, setting)
-    // Each fork starts from the same memory, so it cannot fill a cache for the next one.
-    const mayCache = setting === 'no cache' && scenario.actions[0].image === undefined
-    const runs = await rehearse(race, search, mayCache, used)
+    const runs = await rehearse(race, search, setting === 'no cache', used)
     if ('reason' in runs) return runs
     const { likely, needed } = runs
     const options = resolveRaceOptions('hunt', {
