@@ -142,8 +142,8 @@ def located(sql):
         is_standard = file.startswith((STANDARD_LIBRARY, "<")) and not is_dependency
         if not is_standard and frame.f_globals.get("__name__", "").split(".")[0] not in PLUMBING:
             frames.append({"file": os.path.abspath(file), "line": frame.f_lineno, "column": 1, "isOwn": not is_dependency})
-        if len(frames) == MAX_FRAMES:
-            break
+    # The report compares the callers of a line, so the depth of a dependency must not cut them off.
+    frames = [frame for at, frame in enumerate(frames) if at < MAX_FRAMES or frame["isOwn"]]
     return f"{sql}\n/*holdfast={base64.b64encode(json.dumps(frames).encode()).decode()}*/"
 
 

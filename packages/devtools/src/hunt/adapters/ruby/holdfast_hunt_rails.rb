@@ -5,7 +5,6 @@
 require 'socket'
 
 module HoldfastHunt
-  MAX_FRAMES = 12
   @lock, @counts, @ports = Mutex.new, Hash.new(0), {}
 
   class << self
@@ -47,7 +46,7 @@ module HoldfastHunt
     def located(sql)
       return sql unless run && sql.is_a?(String) && defined?(Rails.root)
       own = caller_locations.select { |one| one.absolute_path&.start_with?("#{Rails.root}/") && !one.path.include?('/gems/') }
-      frames = own.first(MAX_FRAMES).map { |one| { file: one.absolute_path, line: one.lineno, column: 1, isOwn: true } }
+      frames = own.map { |one| { file: one.absolute_path, line: one.lineno, column: 1, isOwn: true } }
       "#{sql}\n/*holdfast=#{[JSON.generate(frames)].pack('m0')}*/"
     end
 
