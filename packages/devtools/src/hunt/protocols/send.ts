@@ -14,7 +14,12 @@ export interface Response {
   readonly body: string
 }
 
-export async function send(port: number, request: HttpRequest): Promise<Response> {
+/** @param agent by default, each request has its own connection, because a server may close an idle one */
+export async function send(
+  port: number,
+  request: HttpRequest,
+  agent: http.Agent | false = false,
+): Promise<Response> {
   const { method, url: path, body, encoding } = request
   const sent = Buffer.from(body, encoding)
   if (method === THRIFT) return sendThrift(port, sent)
@@ -24,7 +29,7 @@ export async function send(port: number, request: HttpRequest): Promise<Response
     ...request.headers,
     ...(sent.length > 0 && { 'content-length': sent.length }),
   }
-  const outgoing = http.request({ host: '127.0.0.1', port, method, path, headers, agent: false })
+  const outgoing = http.request({ host: '127.0.0.1', port, method, path, headers, agent })
   const [response] = (await once(outgoing.end(sent), 'response')) as [http.IncomingMessage]
   outgoing.on('error', () => {}) // The server may close the connection before it has read the whole body.
   const bytes = await buffer(response)

@@ -6,6 +6,7 @@
  * second copy then move to the clone of the first.
  */
 
+import { Agent } from 'node:http'
 import { setTimeout as delay } from 'node:timers/promises'
 import { HoldfastError, messageOf, plural } from 'holdfast/internal'
 import { isTracing } from '../../race/scheduler/call-stacks.ts'
@@ -178,6 +179,8 @@ class RunningCopy implements Server {
   #launched: Launched | undefined
   /** The adapter of the paused process. */
   #paused: AdapterChannel | undefined
+  /** The port of a paused process belongs to its adapter, which keeps connections open. */
+  readonly #agent = new Agent({ keepAlive: true })
   #arrived!: Promise<unknown>
   #login!: UsedDatabase
   #isProbing = false
@@ -288,7 +291,8 @@ class RunningCopy implements Server {
       const all = this.#paused ? [this.#paused] : [...(this.#launched as Launched).channels]
       await Promise.allSettled(all.map((one) => one.isNode && one.call('configure', settings)))
     }
-    if (request !== undefined) return { response: await send(this.port, request) }
+    if (request !== undefined)
+      return { response: await send(this.port, request, this.#paused && this.#agent) }
     return { value: await this.#paused?.call('run', operation) }
   }
 

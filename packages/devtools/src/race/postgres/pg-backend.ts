@@ -15,7 +15,7 @@ import type { InterceptedTrial, Interception } from './enqueue-query.ts'
 import { interceptPg, type RawClient } from './intercept-pg.ts'
 import { LockCheckTiming, PgLockWaitDetector } from './lock-wait-detection.ts'
 import { readRelations } from './pg-catalog.ts'
-import { closeControl, openControl, poolOf } from './pg-control-connection.ts'
+import { closeControl, openControl, poolOf, prepared } from './pg-control-connection.ts'
 import { findTables, readSnapshotRows } from './pg-read-rows.ts'
 import { currentTransaction, PgRowRestorer } from './pg-restore-rows.ts'
 import { PgSequences } from './pg-sequences.ts'
@@ -128,7 +128,7 @@ export async function openPgBackend(
     serialOrdersRan: () => sequences.skipUnused(),
     restoreRows: () => state.restore(),
     async findTables() {
-      catalog = await readSqlCatalog(control)
+      catalog = await readSqlCatalog({ query: (text) => control.query(prepared(text)) })
       return findTables(control)
     },
     catalog: () => catalog,

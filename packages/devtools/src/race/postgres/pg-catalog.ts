@@ -3,6 +3,7 @@
 import { classifyDefault, PURE_FUNCTIONS } from '../../sql/classify-statement.ts'
 import type { Relation, Relations } from '../../sql/relations.ts'
 import type { RawClient } from './intercept-pg.ts'
+import { prepared } from './pg-control-connection.ts'
 
 /**
  * Reads the catalog. Returns undefined if the database makes the analysis of SQL text unreliable:
@@ -10,7 +11,7 @@ import type { RawClient } from './intercept-pg.ts'
  * - The user has defined an operator or a cast, or has overloaded a built-in function.
  */
 export async function readRelations(control: RawClient): Promise<Relations | undefined> {
-  const { rows } = await control.query(RELATIONS, [PURE_FUNCTIONS])
+  const { rows } = await control.query(prepared(RELATIONS, [PURE_FUNCTIONS]))
   const found = rows as {
     name: string
     plain: boolean

@@ -42,9 +42,9 @@ export async function closeControl({ spares }: PoolLike, client: RawClient): Pro
   )
 }
 
-/** Names a statement that is prepared, because planning a union of all tables takes longer than running it. */
-export function nameOf(text: string): string {
-  return `holdfast_race_${createHash('sha1').update(text).digest('hex')}`
+/** Prepares a statement, because planning a union of all tables or a query of the catalog takes longer than running it. */
+export function prepared(text: string, values: unknown[] = []): Parameters<RawClient['query']>[0] {
+  return { name: `holdfast_race_${createHash('sha1').update(text).digest('hex')}`, text, values }
 }
 
 async function connect(pool: PoolLike): Promise<RawClient> {

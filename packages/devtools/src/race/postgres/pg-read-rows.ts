@@ -3,7 +3,7 @@
 import type { SnapshotRow, Tables } from '../oracle/outcome.ts'
 import { parseExactly } from '../oracle/value-tree.ts'
 import type { RawClient } from './intercept-pg.ts'
-import { nameOf } from './pg-control-connection.ts'
+import { prepared } from './pg-control-connection.ts'
 
 /**
  * Tables with more rows than this are too slow to read after each run. The search reads only their changed
@@ -20,14 +20,14 @@ interface CatalogTable {
 
 /** Lists the tables and builds the query that reads them. A partitioned table is read through its parent. */
 export async function findTables(control: RawClient): Promise<Tables> {
-  const { rows } = await control.query(`
+  const list = prepared(`
     select format('%I.%I', n.nspname, c.relname) as name, c.relkind = 'p' as partitioned,
       (select array_agg('x.' || quote_ident(a.attname)) from pg_catalog.pg_index i
          join pg_catalog.pg_attribute a on a.attrelid = c.oid and a.attnum = any (i.indkey)
          where i.indrelid = c.oid and i.indisprimary) as key
     from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace
     where c.relkind in ('r', 'p') and not c.relispartition and n.nspname !~ '^(pg_|information_schema)' order by 1`)
-  const tables = rows as CatalogTable[]
+  const tables = (await control.query(list)).rows as CatalogTable[]
   const sizes = await sizesOf(control, tables)
   for (const [at, table] of tables.entries())
     if (sizes.has(table.name)) await rememberRows(control, table, at)
@@ -112,10 +112,6 @@ export async function readSnapshotRows(
   mark: string,
 ): Promise<readonly SnapshotRow[]> {
   if (tables.statement === '') return []
-  const { rows } = await control.query({
-    name: nameOf(tables.statement),
-    text: tables.statement,
-    values: tables.large ? [mark] : [],
-  })
+  const { rows } = await control.query(prepared(tables.statement, tables.large ? [mark] : []))
   return rows.map(({ t, r }) => ({ t, r: parseExactly(r) as SnapshotRow['r'] }))
 }

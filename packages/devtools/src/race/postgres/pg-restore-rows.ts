@@ -7,7 +7,7 @@
  */
 import { HoldfastError } from 'holdfast/internal'
 import type { RawClient } from './intercept-pg.ts'
-import { nameOf } from './pg-control-connection.ts'
+import { prepared } from './pg-control-connection.ts'
 
 interface SavedTable {
   readonly name: string
@@ -59,7 +59,7 @@ export class PgRowRestorer {
   }
 
   async #save(): Promise<SavedTable[]> {
-    const { rows } = await this.#control.query(TABLES)
+    const { rows } = await this.#control.query(prepared(TABLES))
     const counts = await this.#count(rows)
     const tables = rows.map(({ name, columns, key }, at): SavedTable => {
       const copy = `pg_temp.holdfast_saved_${at}`
@@ -85,7 +85,7 @@ export class PgRowRestorer {
         `select ${at} as at, count(*) as rows, count(*) filter (where ${isNew('$1')}) as added from only ${name} x`,
     )
     const text = `${counts.join(' union all ')} order by at`
-    const found = await this.#control.query({ name: nameOf(text), text, values: [this.#mark] })
+    const found = await this.#control.query(prepared(text, [this.#mark]))
     return found.rows.map(({ rows, added }) => ({ rows: Number(rows), added: Number(added) }))
   }
 

@@ -112,7 +112,8 @@ export class Execution {
       stallTimeoutMs,
     })
     const start = (): Promise<Run> => scheduler.run(slowly(choose, pauseMs))
-    const run = await (isTraced ? traceCallStacks(start) : start())
+    // A remote application records its own stacks.
+    const run = await (isTraced ? traceCallStacks(start, this.#race.remote && (() => false)) : start())
     this.#tasksReadDate ||= run.hasReadDate
     await backend.settle()
     const toMs = Math.max(backend.nowMs(), run.endMs - this.aheadMs)

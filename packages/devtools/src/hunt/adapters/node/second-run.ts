@@ -55,7 +55,7 @@ export function awaitEntry(adapter: Adapter, entry: StopCondition): void {
   }
 
   // The application's server may use TLS, or a test may have closed it.
-  const door = http.createServer((request, response) => {
+  const door = http.createServer({ keepAliveTimeout: 0 }, (request, response) => {
     searching += 1
     response.once('close', () => (searching -= 1))
     context.run('search', () => server?.emit('request', request, response))
