@@ -27,6 +27,7 @@ it('finds the races of the example shop, remembers them, and finds none after th
   expect(JSON.parse(first.out)).toEqual({
     requests: 6,
     pairs: 4,
+    notSearched: [],
     calls: expect.arrayContaining([{ name: buy, recorded: 1, searched: 1, leftOut: {} }]),
     outsideWrites: expect.arrayContaining(['product']),
     halfDone: [],
