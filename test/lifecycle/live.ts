@@ -169,11 +169,11 @@ class Year {
     await production.database.move(withSequences)
     production.openWeb()
     await sendSignals(production, () => true)
-    // The team has run `doctor` only after the first signals, and follows its advice.
+    await Promise.all([production.replace(production.workers), customers()])
+    // The team has run `doctor` only after the first requests, and follows its advice.
     const { output } = await production.command('doctor', '--json')
     for (const [remedy] of output.matchAll(/select setval\(.*?\);/gi))
       await production.database.query(JSON.parse(`"${remedy}"`))
-    await Promise.all([production.replace(production.workers), customers()])
   }
 
   async #calmDown(): Promise<void> {
