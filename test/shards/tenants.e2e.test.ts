@@ -1,4 +1,5 @@
 /** The rules of `createShards` that need no crash. */
+
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { jetstream } from '@nats-io/jetstream'
 import { connect, headers } from '@nats-io/transport-node'
@@ -12,13 +13,18 @@ import {
   silentLog,
 } from 'holdfast'
 import { createAdmin, createStudio } from 'holdfast/admin'
+import { idempotent } from 'holdfast/http'
 import { createLocks, defineLeader } from 'holdfast/lock'
 import { natsBroker } from 'holdfast/nats'
 import { createMetrics } from 'holdfast/prometheus'
 import { createShards, inEveryStore, inStoreOfKey } from 'holdfast/shards'
+import { memoryBroker } from 'holdfast/testing'
+import { serveThrift } from 'holdfast/thrift'
 import * as v from 'valibot'
 import { describe, expect, it, onTestFinished } from 'vitest'
+import { acquireLock } from '../../packages/holdfast/src/primitives/thrift/idl.ts'
 import { holdfast as command } from '../../packages/holdfast/test/cli/run.ts'
+import { clientOf, TOKEN } from '../../packages/holdfast/test/integrations/thrift-server/served.ts'
 import { tempFolder } from '../support/files.ts'
 import { freshHoldfast } from '../support/fresh-holdfast.ts'
 import { describeWith, natsServer } from '../support/servers.ts'
@@ -221,4 +227,53 @@ it('covers all stores in the commands, and names the one that is down', async ()
   expect((await run('status', '--json')).json().stores).toMatchObject({ a: { ok: true }, b: { ok: false } })
   expect((await run('sagas', 'list')).err).toContain('choose a store with --shard: a, b, c')
   expect((await run('sagas', 'list', '--shard', 'c')).code).toBe(0)
+})
+
+it("the Thrift server of any store uses the home store's locks", async () => {
+  const [a, b] = await databases('sqlite')
+  const stores = { a: a(), b: b() }
+  closed(createShards({ stores, ...byPrefix }, nothing))
+  const client = await clientOf(await serveThrift(stores.b, { port: 0, token: TOKEN }))
+  await client.call(acquireLock, { name: 'report', ttlMs: 600_000, waitTimeoutMs: 60_000 })
+  await using second = await createLocks(stores.b).tryAcquire('report')
+  expect(second).toBeUndefined()
+})
+
+it('a renamed consumer still skips an id that decode has found before', async () => {
+  const [a] = await databases('sqlite', { broker: () => memoryBroker() })
+  const handled: number[] = []
+  async function deploy(name: string, numbers: number[]): Promise<void> {
+    const shards = createShards({ stores: { a: a() }, ...byPrefix }, (hf) => {
+      const scans = hf.topic('scans', {
+        events: { scanned: v.number() },
+        key: () => 'a1',
+        encode: ({ data }) => ({ value: String(data) }),
+        decode: (record) => ({ type: 'scanned', data: record.json(), id: `scan ${record.json()}` }),
+      })
+      return { scans, work: [scans.consumer(name, { scanned: (_tx, n) => handled.push(n) })] }
+    })
+    const { hf, scans } = await closed(shards).of('a1')
+    await shards.worker().start()
+    for (const n of numbers) await hf.transaction((tx) => scans.publish(tx, 'scanned', n))
+    await until(() => handled.at(-1) === numbers.at(-1))
+    await shards.close()
+  }
+  await deploy('old', [1])
+  await createAdmin(a()).run(
+    { action: 'consumers.rename', filter: { name: 'old' }, to: 'new' },
+    { actor: 'ann' },
+  )
+  await deploy('new', [1, 2])
+  expect(handled).toEqual([1, 2])
+})
+
+it('a running request does not block its key in another schema', async () => {
+  await using db = await freshHoldfast('postgres')
+  const other = holdfast(db.url, { schema: 'other' })
+  const request = () =>
+    new Request('https://shop.test/', { method: 'POST', headers: { 'idempotency-key': 'k' } })
+  const inner = idempotent(other, { scope: () => 'user 1' }, () => new Response('done'))
+  const outer = idempotent(db.hf, { scope: () => 'user 1' }, () => inner(request()))
+  await other.migrate()
+  expect((await outer(request()).finally(() => other.close())).status).toBe(200)
 })

@@ -125,7 +125,7 @@ function hashOf(input: unknown): string {
  */
 async function isRunning(tx: BegunTransaction, key: string, scope: string): Promise<boolean> {
   if (tx.store.dialect.singleWriter) return false
-  const name = JSON.stringify([ONCE_SCOPES.client, scope, key])
+  const name = JSON.stringify([tx.store.schema, ONCE_SCOPES.client, scope, key])
   const rows = await tx.query(
     sql`select 1 as running where not exists (select from ${tx.store.table('idempotency_record')}
       where scope = ${ONCE_SCOPES.client} and id = ${key} and phase = ${scope}) and not pg_try_advisory_xact_lock(hashtextextended(${name}, 0))`,

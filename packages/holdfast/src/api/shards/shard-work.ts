@@ -95,6 +95,13 @@ function forOwnEvents(
   const { handler, batchHandler } = consumer
   return {
     ...consumer,
+    // The worker resolves the group of this copy, and the topic reads it from the original.
+    get group() {
+      return consumer.group
+    },
+    set group(group) {
+      consumer.group = group
+    },
     handler:
       handler &&
       (async (tx, message, context) => ((await isOwn(message)) ? handler(tx, message, context) : undefined)),

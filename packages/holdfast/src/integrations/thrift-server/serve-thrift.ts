@@ -49,7 +49,7 @@ export async function serveThrift(hf: AnyHoldfast, options: ServeThriftOptions):
   const settings = resolveSettings(options, internals.log)
   const sagas = sagasIn('serveThrift', settings.sagas)
   if (settings.lockEngine === undefined) internals.requireBackground('serveThrift')
-  const { host, log, drainTimeoutMs, lockEngine = storeLocks(store) } = settings
+  const { host, log, drainTimeoutMs, lockEngine = storeLocks((internals.home ?? internals).store) } = settings
   const locks = new RemoteLocks(lockEngine, settings.maxLocks)
   let ownIds: IdGenerator | undefined
 
