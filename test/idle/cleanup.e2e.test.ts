@@ -40,3 +40,17 @@ it('the cleanup passes the dead rows of an old snapshot only now and then, and m
     await Promise.all([backup.end(), pool.end()])
   }
 })
+
+it('a table whose rows cannot be deleted does not stop the cleanup of the others', async () => {
+  await using db = await freshHoldfast('postgres')
+  await db.query(records('kept'))
+  await db.query(
+    'create table receipt (scope text, id text, phase text, foreign key (scope, id, phase) references holdfast.holdfast_idempotency_record)',
+  )
+  await db.query("insert into receipt values ('kept', '1', '')")
+  await db.query("insert into holdfast.holdfast_replica_ack values ('change', 'oslo', 1)")
+  await expect(createCleanup(internalsOf('test', db.hf).store).run()).rejects.toMatchObject({
+    code: 'CONSTRAINT_VIOLATED',
+  })
+  expect(await db.query('select from holdfast.holdfast_replica_ack')).toEqual([])
+})

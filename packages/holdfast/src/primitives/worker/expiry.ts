@@ -53,25 +53,34 @@ export class Cleanup {
   /**
    * Deletes one batch of each kind, and returns true if a batch was full. Needs one read if nothing has expired.
    * `heldMs` is added to each `afterMs`.
+   * @throws the first error, once the other kinds have nothing left
    */
   async run(signal?: AbortSignal, heldMs = 0): Promise<boolean> {
-    const store = this.#store
+    const errors: unknown[] = []
     let hasMore = false
     for (const kind of await this.#findDue(heldMs)) {
-      if ('sweep' in kind) {
-        hasMore = (await kind.sweep(store, signal)) || hasMore
-        continue
-      }
-      // Processes that clean up concurrently skip each other's rows.
-      const rows = sql`${this.#expired(kind, heldMs)} limit ${EXPIRY_BATCH}${store.dialect.forUpdate({ skipLocked: true })}`
-      const count = await store.transaction((tx) => kind.remove?.(tx, rows) ?? deleteRows(tx, kind, rows), {
-        isolation: 'read-committed',
-        signal,
-      })
-      hasMore ||= count === EXPIRY_BATCH
+      const isFull = await this.#deleteBatch(kind, heldMs, signal).catch(
+        (error: unknown) => void errors.push(error),
+      )
+      hasMore ||= isFull === true
     }
-    if (!hasMore && ++this.#passes % PASSES_PER_FULL_READ === 0) this.#floors.clear()
-    return hasMore
+    if (hasMore) return true
+    if (++this.#passes % PASSES_PER_FULL_READ === 0) this.#floors.clear()
+    if (errors.length > 0) throw errors[0]
+    return false
+  }
+
+  async #deleteBatch(
+    kind: Expiry | Sweep,
+    heldMs: number,
+    signal: AbortSignal | undefined,
+  ): Promise<boolean> {
+    const store = this.#store
+    if ('sweep' in kind) return kind.sweep(store, signal)
+    // Processes that clean up concurrently skip each other's rows.
+    const rows = sql`${this.#expired(kind, heldMs)} limit ${EXPIRY_BATCH}${store.dialect.forUpdate({ skipLocked: true })}`
+    const remove = (tx: Transaction) => kind.remove?.(tx, rows) ?? deleteRows(tx, kind, rows)
+    return (await store.transaction(remove, { isolation: 'read-committed', signal })) === EXPIRY_BATCH
   }
 
   /** Returns the kinds that have work, and moves the floors. */
