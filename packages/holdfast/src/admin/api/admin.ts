@@ -19,14 +19,14 @@ import {
 } from './input.ts'
 import type { Admin } from './model.ts'
 import type { ResolvedAdmin } from './options.ts'
-import { ANY_PART, type BoundedReader, createContext } from './paging/reader.ts'
+import { type BoundedReader, createContext } from './paging/reader.ts'
 import { listBlockers, readDatabase } from './queries/database.ts'
 import { listDeadLetters, showDeadLetter } from './queries/dead-letters.ts'
 import { findEvents } from './queries/events.ts'
 import { find } from './queries/find.ts'
 import { readGaveUp } from './queries/gave-up.ts'
 import { readLocksAndLeases } from './queries/locks.ts'
-import { listMessages, PART_OF, showMessage } from './queries/messages.ts'
+import { listMessages, showMessage } from './queries/messages.ts'
 import { readDelivery, readNow } from './queries/now.ts'
 import { pageConflicts, readConflict, readReplica } from './queries/replicas.ts'
 import { readSagaDetails } from './queries/saga-details.ts'
@@ -38,44 +38,39 @@ import { readSchedules, readWorkers } from './queries/workers.ts'
 export function adminOf(store: Store, options: ResolvedAdmin): Admin {
   const context = createContext(store, options)
   const read = <Given extends unknown[], T>(
-    part: string,
     work: (reader: BoundedReader, ...given: Given) => Promise<T>,
     ...given: Given
-  ) => context.read(part, (reader) => work(reader, ...given))
+  ) => context.read((reader) => work(reader, ...given))
   return {
     database: () => readDatabase(store),
     now: () => readNow(context),
     find: async (text) => find(context, parseTextInput('admin.find', text)),
-    delivery: () => readDelivery(context),
-    async messages(query) {
-      const [filter, page] = parseQuery('admin.messages', MESSAGES, query)
-      return read(PART_OF[filter.state], listMessages, filter, page)
-    },
+    delivery: () => readDelivery(store, context.read),
+    messages: async (query) => read(listMessages, ...parseQuery('admin.messages', MESSAGES, query)),
     async message(id) {
       const address = parseAddress(id)
-      return address === undefined ? null : read(PART_OF[address[0]], showMessage, address)
+      return address === undefined ? null : read(showMessage, address)
     },
-    events: async (query) => read('queue', findEvents, ...parseEventQuery(query)),
-    gaveUp: () => readGaveUp(context),
+    events: async (query) => read(findEvents, ...parseEventQuery(query)),
+    gaveUp: () => readGaveUp(context.read),
     deadLetters: async (query) =>
-      read('dead-letter', listDeadLetters, ...parseQuery('admin.deadLetters', DEAD_LETTERS, query)),
-    deadLetter: async (id) => read('dead-letter', showDeadLetter, parseTextInput('admin.deadLetter', id)),
-    sagaGroups: () => read('saga', groupSagas),
-    sagas: async (query) => read('saga', readSagaPage, ...parseQuery('admin.sagas', SAGAS, query)),
-    saga: async (id) => readSagaDetails(context, parseTextInput('admin.saga', id)),
-    workers: () => read('lease', readWorkers),
-    schedules: () => read('saga', readSchedules),
-    history: () => read('audit', readHistory),
-    blockers: async () => (await read(ANY_PART, listBlockers)) ?? [],
-    fences: () => read('fence', (reader) => listFences(reader.store, 100)),
+      read(listDeadLetters, ...parseQuery('admin.deadLetters', DEAD_LETTERS, query)),
+    deadLetter: async (id) => read(showDeadLetter, parseTextInput('admin.deadLetter', id)),
+    sagaGroups: () => read(groupSagas),
+    sagas: async (query) => read(readSagaPage, ...parseQuery('admin.sagas', SAGAS, query)),
+    saga: async (id) => read(readSagaDetails, parseTextInput('admin.saga', id)),
+    workers: () => read(readWorkers),
+    schedules: () => read(readSchedules),
+    history: () => read(readHistory),
+    blockers: async () => (await read(listBlockers)) ?? [],
+    fences: () => read((reader) => listFences(reader.store, 100)),
     locks: async (name) =>
       readLocksAndLeases(context, name === undefined ? undefined : parseTextInput('admin.locks', name)),
     twoPhase: () => readTransactions(context),
-    replicas: () => read('replica', readReplica),
-    conflicts: async (query) =>
-      read('replica', pageConflicts, ...parseQuery('admin.conflicts', CONFLICTS, query)),
-    conflict: async (id) => read('replica', readConflict, parseTextInput('admin.conflict', id)),
-    audit: async (query) => read('audit', listAudit, parseQuery('admin.audit', {}, query as object)[1]),
+    replicas: () => read(readReplica),
+    conflicts: async (query) => read(pageConflicts, ...parseQuery('admin.conflicts', CONFLICTS, query)),
+    conflict: async (id) => read(readConflict, parseTextInput('admin.conflict', id)),
+    audit: async (query) => read(listAudit, parseQuery('admin.audit', {}, query as object)[1]),
     run: async (request, by) => runAction(context, parseRequest('admin.run', request), parseRunOptions(by)),
     plan: async (request, by) =>
       planAction(context, parseRequest('admin.plan', request), parseActor('admin.plan', by)),

@@ -74,8 +74,7 @@ const showCommand: Command = {
   run: (invocation) =>
     withStore(invocation, async ({ store }) => {
       const sagaId = invocation.positionals[0] as string
-      const reader = await exactReader(store)
-      const saga = await readSagaDetails({ read: (_part, work) => work(reader) }, sagaId)
+      const saga = await readSagaDetails(await exactReader(store), sagaId)
       if (saga === null) throw new HoldfastError('SAGA_NOT_FOUND', { sagaId })
       const text = [...printSagaTimeline(saga), ...(saga.error ? ['', ...printCauses(saga.error)] : [])]
       return { exitCode: EXIT.ok, text, data: saga }

@@ -80,13 +80,12 @@ function deadLetters(context: Context, verb: 'retry' | 'purge', filter: DeadLett
   return {
     sizes: { change: 500, batch: 500 },
     canContinue: true,
-    labels: (ids) => context.read('dead-letter', (reader) => labelDeadLetters(reader, ids)),
+    labels: (ids) => context.read((reader) => labelDeadLetters(reader, ids)),
     async select(page, asOfMs) {
       // Do not add an age filter to explicit ids. It would hide dead letters with a future timestamp.
       const bounded = filter.ids === undefined ? { ...filter, olderThanMs: filter.olderThanMs ?? 0 } : filter
       const { rows, note } = await selectRows(
         context,
-        'dead-letter',
         (reader) => scanDeadLetters({ ...reader, nowMs: asOfMs }, bounded, applies),
         sql`1 as one`,
         page,
@@ -158,7 +157,7 @@ function sagas(context: Context, request: SagaRequest): Targets {
     // Change one unfinished saga per transaction. Locking several could deadlock with a runner.
     sizes: isPurge ? { change: 500, batch: 500 } : { change: 1, batch: 50 },
     async select(page) {
-      const { rows, note } = await selectRows<SeenSaga>(context, 'saga', scan, columns, page)
+      const { rows, note } = await selectRows<SeenSaga>(context, scan, columns, page)
       return {
         ...(await previewSagas(
           store,
@@ -257,12 +256,11 @@ function transactions(context: Context, ids: readonly string[] | undefined): Tar
 
 async function selectRows<Row extends PositionedRow>(
   { read }: Context,
-  part: string,
   scanOf: (reader: BoundedReader) => Promise<Scan>,
   columns: Sql,
   page: PageRequest,
 ) {
-  const found = await read(part, async (reader) => {
+  const found = await read(async (reader) => {
     const { scan, note } = await applySearch(reader, await scanOf(reader))
     return { rows: await readRows<Row>(reader, { ...scan, isOldestFirst: true }, columns, page), note }
   })

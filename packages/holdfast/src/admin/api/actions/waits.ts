@@ -10,9 +10,9 @@ import type { Store } from '../../../store/store.ts'
 import { findLogId, markFinished } from '../../../workflows/two-phase/decision-log.ts'
 import { type MessageAddress, parseAddress } from '../input.ts'
 import type { FailingMessageFilter, WaitingMessage } from '../model.ts'
-import { ANY_PART, COUNT_MAX, type Context } from '../paging/reader.ts'
+import { COUNT_MAX, type Context } from '../paging/reader.ts'
 import { readBlockers, TRANSACTION_OF_SESSION } from '../queries/database.ts'
-import { listMessages, PART_OF, showMessage } from '../queries/messages.ts'
+import { listMessages, showMessage } from '../queries/messages.ts'
 import { readTransactions } from '../queries/two-phase.ts'
 import { readWorkers } from '../queries/workers.ts'
 import { type Item, resultsOf, type Targets } from './items.ts'
@@ -40,15 +40,13 @@ export function failingMessages(
 ): Targets {
   const show = (id: string) => {
     const address = parseAddress(id)
-    return address && read(PART_OF[address[0]], (reader) => showMessage(reader, address))
+    return address && read((reader) => showMessage(reader, address))
   }
   async function select(): Promise<Item[]> {
     const found: (WaitingMessage | null | undefined)[] = []
     for (const id of ids ?? []) found.push(await show(id))
     for (const state of ids === undefined ? (['parked', 'blocked'] as const) : []) {
-      const page = await read(PART_OF[state], (reader) =>
-        listMessages(reader, { ...filter, state }, { limit: COUNT_MAX }),
-      )
+      const page = await read((reader) => listMessages(reader, { ...filter, state }, { limit: COUNT_MAX }))
       found.push(...(page?.items ?? []))
     }
     const matches = (message: WaitingMessage) =>
@@ -127,7 +125,7 @@ export function workers(
 ): Targets {
   return oneByOne(
     async () =>
-      ((await read('lease', readWorkers)) ?? [])
+      ((await read(readWorkers)) ?? [])
         .filter(
           (worker) =>
             (ids?.includes(worker.id) ?? true) &&
@@ -143,7 +141,7 @@ export function workers(
 export function sessions({ store, read }: Context, ids: readonly string[]): Targets {
   return oneByOne(
     async () =>
-      ((await read(ANY_PART, readBlockers)) ?? [])
+      ((await read(readBlockers)) ?? [])
         .filter(({ id }) => id !== '0' && ids.includes(id))
         .map(({ id, seen }) => [id, seen]),
     async (id, seen) => {

@@ -36,6 +36,7 @@ export interface Now extends DeliveryOverview {
 
 /** A warning about work that no process handles. The kind `unreadable` reports unreadable tables instead. */
 export interface Warning {
+  /** The kind of problem. These values do not change between releases, so scripts can rely on them. */
   readonly kind:
     | 'outbox'
     | 'group'
@@ -52,6 +53,7 @@ export interface Warning {
     | 'unreadable'
   /** A `note` describes a situation that may be intended. */
   readonly level: 'note' | 'warning'
+  /** The affected component, such as `outbox "default"`. `status --max-lag` uses the same names. */
   readonly subject: string
   readonly found: string
   readonly advice: string

@@ -21,16 +21,13 @@ export interface BoundedReader {
   readonly isExact?: boolean
 }
 
-/** The `part` of a query that reads none of Holdfast's tables. */
-export const ANY_PART = '%'
+/** Like `Context.read`. `part`, such as `outbox`, names the read in the warnings of the overview. */
+export type ReadPart = <T>(work: (reader: BoundedReader) => Promise<T>, part: string) => Promise<T | null>
 
 export interface Context extends ResolvedAdmin {
   readonly store: Store
-  /**
-   * Runs `work` in a read-only transaction with a time limit. Returns null if the tables are not installed.
-   * `part`, such as `outbox`, names the read in the warnings of the overview.
-   */
-  read<T>(part: string, work: (reader: BoundedReader) => Promise<T>): Promise<T | null>
+  /** Runs `work` in a read-only transaction with a time limit. Returns null if the tables are not installed. */
+  read<T>(work: (reader: BoundedReader) => Promise<T>): Promise<T | null>
 }
 
 export function createContext(store: Store, options: ResolvedAdmin): Context {
@@ -43,7 +40,7 @@ export function createContext(store: Store, options: ResolvedAdmin): Context {
   return {
     ...options,
     store,
-    async read(_part, work) {
+    async read(work) {
       let isInstalled = false
       try {
         return await asOwnWork(() =>

@@ -8,10 +8,7 @@ import type { ScheduleView, Warning } from '../model.ts'
 import { type BoundedReader, COUNT_MAX } from '../paging/reader.ts'
 import { readSchedules } from './workers.ts'
 
-interface Delay extends Warning {
-  readonly kind: 'mismatch' | 'interrupted' | 'schedule'
-  readonly oldestAgeMs: number | undefined
-}
+type Delay = Warning & { readonly oldestAgeMs?: number }
 
 /** A tick may be this late in normal operation. */
 const OVERDUE_MS = 2_000
@@ -57,7 +54,6 @@ async function findInterrupted({ store }: BoundedReader): Promise<Delay[]> {
       subject,
       found: `stopping workers have interrupted ${subject} up to ${times} times in a row, for example in "${id}"`,
       advice: 'raise drainTimeoutMs, or divide the work into shorter steps',
-      oldestAgeMs: undefined,
     }
   })
 }

@@ -3,7 +3,7 @@ import type { FoundItems, Page, WaitingMessage } from '../model.ts'
 import { type BoundedReader, type Context, exactReader } from '../paging/reader.ts'
 import { listDeadLetters } from './dead-letters.ts'
 import { listLocks } from './locks.ts'
-import { listMessages, PART_OF } from './messages.ts'
+import { listMessages } from './messages.ts'
 import { readSagaPage } from './sagas.ts'
 
 const PAGE = { limit: 20 }
@@ -20,11 +20,10 @@ export async function find(context: Context, search: string): Promise<FoundItems
     return null
   }
   async function collect<Item extends { id: string }>(
-    part: string,
     subject: string,
     work: (reader: BoundedReader) => Promise<Page<Item>[]>,
   ): Promise<Item[]> {
-    const pages = (await context.read(part, work).catch(unreadable(subject))) ?? []
+    const pages = (await context.read(work).catch(unreadable(subject))) ?? []
     if (pages.some(({ note }) => note !== null))
       notes.add(`Only some of the ${subject} were searched. Open their list to search more of them.`)
     return [...new Map(pages.flatMap(({ items }) => items).map((item) => [item.id, item])).values()].slice(
@@ -33,20 +32,20 @@ export async function find(context: Context, search: string): Promise<FoundItems
     )
   }
 
-  const sagas = await collect('saga', 'sagas', async (reader) => [
+  const sagas = await collect('sagas', async (reader) => [
     await readSagaPage(reader, { ids: [search] }, PAGE),
     await readSagaPage(few(reader), { search }, PAGE, ['stuck']),
     await readSagaPage(few(reader), { search }, PAGE, ['running', 'compensating']),
     await readSagaPage(few(reader), { search }, PAGE, ['completed', 'failed', 'cancelled']),
   ])
-  const deadLetters = await collect('dead-letter', 'dead letters', async (reader) => [
+  const deadLetters = await collect('dead letters', async (reader) => [
     await listDeadLetters(reader, { ids: [search] }, PAGE),
     await listDeadLetters(few(reader), { key: search }, PAGE),
     await listDeadLetters(few(reader), { search }, PAGE),
   ])
   const messages: WaitingMessage[] = []
   for (const state of ['blocked', 'parked', 'ready', 'queued', 'delayed'] as const) {
-    const found = await collect(PART_OF[state], `${state} messages`, async (reader) => {
+    const found = await collect(`${state} messages`, async (reader) => {
       const partial = await listMessages(few(reader), { state, search }, PAGE)
       if (partial.note === null && partial.next === null) return [partial]
       return [await listMessages(reader, { state, key: search }, PAGE), partial]

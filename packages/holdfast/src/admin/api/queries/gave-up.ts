@@ -3,7 +3,7 @@ import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { FailureGroup, Groups } from '../model.ts'
 import { toReason } from '../paging/content.ts'
 import { countGroups, type Grouping, isSame, keyRows, totalOf } from '../paging/groups.ts'
-import { allOf, type BoundedReader, type Context } from '../paging/reader.ts'
+import { allOf, type BoundedReader, type ReadPart } from '../paging/reader.ts'
 
 export const FAILURES = {
   'dead-letters': {
@@ -30,10 +30,10 @@ export const FAILURES = {
 } as const
 
 /** Returns null if neither dead letters nor sagas have tables. */
-export async function readGaveUp({ read }: Pick<Context, 'read'>): Promise<Groups<FailureGroup> | null> {
+export async function readGaveUp(read: ReadPart): Promise<Groups<FailureGroup> | null> {
   const found: Groups<FailureGroup>[] = []
   for (const kind of ['dead-letters', 'sagas'] as const) {
-    const groups = await read(FAILURES[kind].part, (reader) => groupFailures(reader, kind))
+    const groups = await read((reader) => groupFailures(reader, kind), FAILURES[kind].part)
     if (groups !== null) found.push(groups)
   }
   if (found.length === 0) return null

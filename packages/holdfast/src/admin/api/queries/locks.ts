@@ -16,7 +16,7 @@ interface LockList<Lock> {
 
 export async function readLocksAndLeases(context: Context, name?: string): Promise<LocksAndLeases> {
   const { locks, note } = await listLocks(context, name)
-  const leases = await context.read('lease', ({ store, nowMs }) =>
+  const leases = await context.read(({ store, nowMs }) =>
     store.transaction((tx) =>
       readLeases(tx, sql`${leaseEnd(store)} > ${nowMs} and scope <> ${PAUSED}`, LOCKS_MAX + 1),
     ),
@@ -46,7 +46,7 @@ export async function listLocks(
   limit = LOCKS_MAX,
 ): Promise<LockList<HeldLockView>> {
   const found = await (context.locks?.list({ limit: limit + 1 }) ??
-    context.read('lock', ({ store }) => readHeldLocks(store, sql`1 = 1`, limit + 1)))
+    context.read(({ store }) => readHeldLocks(store, sql`1 = 1`, limit + 1)))
   if (found === null) return { locks: null, note: null }
   const others = found.slice(0, limit).filter((lock) => lock.name !== name)
   const ageOf = ({ holders }: LockInfo) => Math.max(...holders.map(({ ageMs }) => ageMs ?? 0))
@@ -84,6 +84,6 @@ export function toLockView({ name, holders, waiters }: LockInfo): HeldLockView {
 
 async function readNamed({ locks, read }: Context, name: string): Promise<LockInfo[]> {
   if (name === '' || name.length > 200) return []
-  const info = await (locks?.show(name) ?? read('lock', ({ store }) => storeLocks(store).show(name)))
+  const info = await (locks?.show(name) ?? read(({ store }) => storeLocks(store).show(name)))
   return info ? [info] : []
 }

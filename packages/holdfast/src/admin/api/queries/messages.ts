@@ -27,14 +27,8 @@ import { DELAYED, PARKED, READY } from './delivery.ts'
 import { withoutHolder } from './unattended.ts'
 import { readPausedScopes } from './workers.ts'
 
-/** Maps each message state to the part of Holdfast that stores such messages. */
-export const PART_OF = {
-  ready: 'outbox',
-  blocked: 'outbox',
-  delayed: 'outbox',
-  queued: 'queue',
-  parked: 'inbox',
-} as const
+/** The states of the messages that are still in the outbox. */
+const IN_OUTBOX: readonly string[] = ['ready', 'blocked', 'delayed']
 
 type Filter = MessageQuery['filter']
 
@@ -117,7 +111,7 @@ export async function showMessage(
   reader: BoundedReader,
   [state, source, topic, partition, place, messageId]: MessageAddress,
 ): Promise<MessageDetails | null> {
-  const isOwn = allOf(PART_OF[state] === 'outbox' && sql`name = ${outboxOf(source) ?? ''}`)
+  const isOwn = allOf(IN_OUTBOX.includes(state) && sql`name = ${outboxOf(source) ?? ''}`)
   const [row] = await reader.store.read<MessageViewRow & MessageContent>(
     sql`select ${COLUMNS}, ${limited('payload')}, ${limited('headers')} from (${selectOf(reader.store, state)} where ${isOwn}) as s
       where source = ${source} and topic = ${topic} and partition_no = ${partition} and place = ${BigInt(place)} and message_id = ${messageId}`,
@@ -209,7 +203,7 @@ async function describe(
     reader,
     rows.map((key) => ({ key })),
     ({ source, topic, partition_no }) => [
-      PART_OF[state] === 'outbox' ? source : `${source}/${topic}`,
+      IN_OUTBOX.includes(state) ? source : `${source}/${topic}`,
       String(partition_no),
     ],
   )
@@ -251,7 +245,7 @@ function explainMessageState(
   isHeld: boolean,
   nowMs: number,
 ): string {
-  const worker = PART_OF[state] === 'outbox' ? 'worker' : 'consumer'
+  const worker = IN_OUTBOX.includes(state) ? 'worker' : 'consumer'
   if (state === 'delayed' && Number(due_ms) > nowMs)
     return 'The message was published with a delay that has not passed.'
   if (!isHeld) return `No ${worker} of "${source}" runs now. The message waits for a worker or a drain.`

@@ -1,35 +1,20 @@
 import { isHoldfastError } from '../../../core/errors/errors.ts'
 import { readGroupStats } from '../../../messaging/queue/stats.ts'
 import { sql } from '../../../store/sql/sql.ts'
+import type { Store } from '../../../store/store.ts'
 import type { DeliveryOverview, Now, Warning } from '../model.ts'
-import { ANY_PART, type BoundedReader, type Context, exactReader } from '../paging/reader.ts'
-import { findOldSnapshot, listBlockers, readDatabase } from './database.ts'
-import { findDelayedByDeploys } from './delayed-by-deploys.ts'
+import { type BoundedReader, type Context, exactReader, type ReadPart } from '../paging/reader.ts'
+import { listBlockers, readDatabase } from './database.ts'
 import { readOutboxes, readParkedGroups } from './delivery.ts'
 import { readGaveUp } from './gave-up.ts'
 import { listLocks } from './locks.ts'
 import { countConflictsSince } from './replicas.ts'
 import { groupSagas, UNFINISHED, withoutRunner } from './sagas.ts'
 import { readPrepared, readTwoPhase } from './two-phase.ts'
-import {
-  findOldTwoPhase,
-  findUnattendedParked,
-  findUnattendedRetries,
-  findUnconsumed,
-  findUnmatchedTopics,
-  findUnrelayed,
-} from './unattended.ts'
+import { FINDERS, findOldTwoPhase } from './unattended.ts'
 import { readWorkers } from './workers.ts'
 
 const DAY_MS = 86_400_000
-
-const FINDERS: Readonly<Record<string, readonly ((reader: BoundedReader) => Promise<Warning[]>)[]>> = {
-  outbox: [findUnrelayed, findOldSnapshot],
-  queue: [findUnconsumed, findUnmatchedTopics],
-  inbox: [findUnattendedParked],
-  'dead-letter': [findUnattendedRetries],
-  saga: [withoutRunner, findDelayedByDeploys],
-}
 
 /**
  * Reads the overview. The queries run one after another, so that they need only one connection. If some
@@ -50,27 +35,27 @@ export async function readNow(context: Context): Promise<Now> {
     return null
   }
   const searched = new Set<string>()
-  const hasLeases = await context.read('lease', async () => true)
-  const read: Context['read'] = (part, work) =>
+  const finders = [['saga', withoutRunner] as const, ...FINDERS]
+  const read: ReadPart = (work, part) =>
     context
-      .read(part, async (reader) => {
-        if (hasLeases && !searched.has(part))
-          for (const find of FINDERS[part] ?? []) warnings.push(...(await find(reader)))
+      .read(async (reader) => {
+        for (const [of, find] of finders)
+          if (of === part && !searched.has(part)) warnings.push(...(await find(reader)))
         searched.add(part)
         return work(reader)
       })
       .catch(unreadable(part))
-  const logs = await read('two-phase', ({ store }) => readTwoPhase(store))
+  const logs = await read(({ store }) => readTwoPhase(store), 'two-phase')
   const prepared = await readPrepared(context.store)
   warnings.push(...findOldTwoPhase(logs ?? [], prepared))
   const held = await listLocks(context).catch(unreadable('lock'))
   return {
-    ...(await readDelivery({ ...context, read })),
+    ...(await readDelivery(context.store, read)),
     database: await readDatabase(context.store),
-    blockers: (await read(ANY_PART, listBlockers)) ?? [],
-    paused: (await read('lease', readWorkers))?.filter(({ pausedBy }) => pausedBy !== null) ?? [],
-    sagas: await read('saga', (reader) => groupSagas(reader, UNFINISHED)),
-    gaveUp: await readGaveUp({ read }),
+    blockers: (await read(listBlockers, 'sessions')) ?? [],
+    paused: (await read(readWorkers, 'lease'))?.filter(({ pausedBy }) => pausedBy !== null) ?? [],
+    sagas: await read((reader) => groupSagas(reader, UNFINISHED), 'saga'),
+    gaveUp: await readGaveUp(read),
     locks: held?.locks?.slice(0, 5) ?? null,
     locksNote: held?.note ?? null,
     twoPhase: logs && {
@@ -80,9 +65,9 @@ export async function readNow(context: Context): Promise<Now> {
     },
     usesTwoPhase:
       prepared.count > 0 ||
-      (await read('two-phase', hasRows('two_phase_log', 'two_phase_receipt', 'two_phase_pruned'))) === true,
-    usesReplicas: (await read('replica', hasRows('replica_member', 'replica_record'))) === true,
-    conflicts: await read('replica', (reader) => countConflictsSince(reader, reader.nowMs - DAY_MS)),
+      (await read(hasRows('two_phase_log', 'two_phase_receipt', 'two_phase_pruned'), 'two-phase')) === true,
+    usesReplicas: (await read(hasRows('replica_member', 'replica_record'), 'replica')) === true,
+    conflicts: await read((reader) => countConflictsSince(reader, reader.nowMs - DAY_MS), 'replica'),
     warnings,
   }
 }
@@ -95,11 +80,11 @@ function hasRows(...tables: string[]) {
   }
 }
 
-export async function readDelivery({ store, read }: Context): Promise<DeliveryOverview> {
+export async function readDelivery(store: Store, read: ReadPart): Promise<DeliveryOverview> {
   return {
-    outboxes: await read('outbox', readOutboxes),
-    queueGroups: await read('queue', (reader) => readGroupStats(reader.store)),
-    parked: await read('inbox', readParkedGroups),
+    outboxes: await read(readOutboxes, 'outbox'),
+    queueGroups: await read((reader) => readGroupStats(reader.store), 'queue'),
+    parked: await read(readParkedGroups, 'inbox'),
     nowMs: (await exactReader(store)).nowMs,
   }
 }

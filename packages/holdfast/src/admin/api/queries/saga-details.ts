@@ -8,7 +8,7 @@ import { type CallRow, parseIdentity, STAGE, sagaIdentity } from '../../../workf
 import { IS_APPLICATION_SIGNAL, readReceived } from '../../../workflows/saga/journal/signals.ts'
 import type { ContentOrigin, SagaAction, SagaDetailsView, SagaSummary, TimelineEntry } from '../model.ts'
 import { CONTENT_BYTES_MAX, limited, toContent, toErrorView, toReason } from '../paging/content.ts'
-import { type BoundedReader, type Context, numberOrNull } from '../paging/reader.ts'
+import { type BoundedReader, numberOrNull } from '../paging/reader.ts'
 import { type AwaitedReply, findSagaDeadLetters } from './saga-dead-letters.ts'
 import { summarizeSagas } from './saga-summaries.ts'
 
@@ -29,22 +29,7 @@ interface Call
     >,
     Record<'due_at_ms' | 'began_at_ms' | 'settled_at_ms' | 'finished_at_ms', unknown> {}
 
-export async function readSagaDetails(
-  { read }: Pick<Context, 'read'>,
-  id: string,
-): Promise<SagaDetailsView | null> {
-  const found = await read('saga', (reader) => readJournal(reader, id))
-  if (found === null) return null
-  const { awaitedReplies, ...details } = found
-  if (awaitedReplies.length === 0) return { ...details, deadLetters: [] }
-  const deadLetters = await read('dead-letter', (reader) => findSagaDeadLetters(reader, awaitedReplies))
-  return { ...details, deadLetters: deadLetters ?? [] }
-}
-
-async function readJournal(
-  reader: BoundedReader,
-  id: string,
-): Promise<(Omit<SagaDetailsView, 'deadLetters'> & { awaitedReplies: AwaitedReply[] }) | null> {
+export async function readSagaDetails(reader: BoundedReader, id: string): Promise<SagaDetailsView | null> {
   const [summary] = await summarizeSagas(reader, [id])
   const [row] = await readDetailsRows(reader, id)
   if (summary === undefined || row === undefined) return null
@@ -63,6 +48,13 @@ async function readJournal(
   const [tree] =
     summary.cause !== null ? await readTrees({ store: reader.store, query: reader.store.read }, [id]) : []
   const isRefused = tree !== undefined && refusalToRetry(tree) !== undefined
+  const awaitedReplies: AwaitedReply[] = (summary.state === 'running' ? calls : [])
+    .filter(({ kind, stage }) => kind === 'message' && Number(stage) === STAGE.begun)
+    .map(({ step, caller, result }) => ({
+      step,
+      caller: caller ?? sagaIdentity(id, Number(row.incarnation)),
+      commandKey: parseJsonOr(result ?? 'null', null) as string | null,
+    }))
   return {
     ...summary,
     error: error && summary.state !== 'cancelled' ? toErrorView(reader, error, summary.name) : null,
@@ -70,13 +62,7 @@ async function readJournal(
       (action) => action !== 'sagas.retry' || !isRefused,
     ),
     awaitedSignals,
-    awaitedReplies: (summary.state === 'running' ? calls : [])
-      .filter(({ kind, stage }) => kind === 'message' && Number(stage) === STAGE.begun)
-      .map(({ step, caller, result }) => ({
-        step,
-        caller: caller ?? sagaIdentity(id, Number(row.incarnation)),
-        commandKey: parseJsonOr(result ?? 'null', null) as string | null,
-      })),
+    deadLetters: awaitedReplies.length === 0 ? [] : await findSagaDeadLetters(reader, awaitedReplies),
     input: content('input', row.input),
     output: content('output', row.output),
     timeline: calls

@@ -42,7 +42,7 @@ export interface Status {
 export async function readStatus(store: Store): Promise<Status> {
   let missing: unknown
   let found = false
-  /** Treats missing tables as empty, because an application may install only some parts. */
+  /** Treats missing tables as empty, so that one dropped table does not hide the others. */
   const part = async <T>(read: () => Promise<T[]>): Promise<T[]> => {
     try {
       const rows = await read()

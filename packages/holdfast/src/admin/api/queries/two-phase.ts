@@ -57,7 +57,7 @@ const SHOWN_MAX = 1_000
  */
 export async function readTransactions(context: Context): Promise<TwoPhaseView | null> {
   const { shares, unreachable } = await findPreparedBranches(context)
-  const transactions = await context.read('two-phase', (reader) => describeOpen(reader, shares))
+  const transactions = await context.read((reader) => describeOpen(reader, shares))
   return transactions && { transactions, unreachable, canRecover: context.participants !== undefined }
 }
 

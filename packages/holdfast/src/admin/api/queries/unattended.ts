@@ -8,6 +8,7 @@ import { leaseEnd } from '../../../primitives/lease/heartbeat.ts'
 import { isPaused } from '../../../primitives/lease/pause.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
+import type { Warning } from '../model/overview.ts'
 import { countGroups, type Group, type Grouping, mergeGroups } from '../paging/groups.ts'
 import { type BoundedReader, exactReader } from '../paging/reader.ts'
 import { findOldSnapshot } from './database.ts'
@@ -16,29 +17,21 @@ import { BLOCKED, DELAYED, PARKED, READY } from './delivery.ts'
 import { type PreparedStatus, readPrepared, readTwoPhase, type TwoPhaseStatus } from './two-phase.ts'
 import { readPausedScopes } from './workers.ts'
 
+/** Each search, with the part of Holdfast whose tables it reads. */
+export const FINDERS: readonly (readonly [string, (reader: BoundedReader) => Promise<Unattended[]>])[] = [
+  ['outbox', findUnrelayed],
+  ['queue', findUnconsumed],
+  ['inbox', findUnattendedParked],
+  ['queue', findUnmatchedTopics],
+  ['dead-letter', findUnattendedRetries],
+  ['saga', findDelayedByDeploys],
+  ['outbox', findOldSnapshot],
+]
+
 /** Waiting work that no process handles, or a consumer group whose topic has never had a message. */
-export interface Unattended {
-  /** The kind of problem. These values do not change between releases, so scripts can rely on them. */
-  readonly kind:
-    | 'outbox'
-    | 'group'
-    | 'parked'
-    | 'topic'
-    | 'empty-topic'
-    | 'retry'
-    | 'two-phase'
-    | 'mismatch'
-    | 'interrupted'
-    | 'schedule'
-    | 'snapshot'
-  /** A `note` describes a situation that may be intended. */
-  readonly level: 'note' | 'warning'
-  /** The affected component, such as `outbox "default"`. `status --max-lag` uses the same names. */
-  readonly subject: string
-  readonly found: string
-  readonly advice: string
+export interface Unattended extends Warning {
   /** The age of the oldest waiting item, on the store's clock. Undefined if the age is not recorded. */
-  readonly oldestAgeMs: number | undefined
+  readonly oldestAgeMs?: number | undefined
 }
 
 /**
@@ -48,16 +41,7 @@ export interface Unattended {
 export async function readUnattended(store: Store): Promise<Unattended[]> {
   const found: Unattended[] = []
   const reader = await exactReader(store)
-  for (const find of [
-    findUnrelayed,
-    findUnconsumed,
-    findUnattendedParked,
-    findUnmatchedTopics,
-    findUnattendedRetries,
-    findDelayedByDeploys,
-    findOldSnapshot,
-  ])
-    found.push(...(await ifMigrated<Unattended>(() => find(reader))))
+  for (const [, find] of FINDERS) found.push(...(await ifMigrated(() => find(reader))))
   return [
     ...found,
     ...findOldTwoPhase(await ifMigrated(() => readTwoPhase(store)), await readPrepared(store)),
@@ -65,7 +49,7 @@ export async function readUnattended(store: Store): Promise<Unattended[]> {
 }
 
 /** Finds due outbox messages in partitions that have no relay. */
-export async function findUnrelayed(reader: BoundedReader): Promise<Unattended[]> {
+async function findUnrelayed(reader: BoundedReader): Promise<Unattended[]> {
   const due = (await countGroups(reader, DELAYED)).groups
     .filter(({ marked }) => marked > 0)
     .map((group) => ({
@@ -90,7 +74,7 @@ export async function findUnrelayed(reader: BoundedReader): Promise<Unattended[]
 }
 
 /** Finds messages of the store queue in partitions that have no consumer. */
-export async function findUnconsumed({ store }: BoundedReader): Promise<Unattended[]> {
+async function findUnconsumed({ store }: BoundedReader): Promise<Unattended[]> {
   const pending = sql`from ${store.table('queue_pending')} where group_id = g.id and partition_no = p.number`
   const rows = await store.read<Waiting & { topic: string; group_name: string }>(
     sql`select topic, group_name, sum((select count(*) ${pending})) as messages,
@@ -112,7 +96,7 @@ export async function findUnconsumed({ store }: BoundedReader): Promise<Unattend
 }
 
 /** Finds parked inbox messages in partitions that have no consumer. */
-export async function findUnattendedParked(reader: BoundedReader): Promise<Unattended[]> {
+async function findUnattendedParked(reader: BoundedReader): Promise<Unattended[]> {
   const { groups } = await countGroups(reader, PARKED)
   const unheld = await withoutHolder(reader, groups, (key) => [`${key.scope}/${key.topic}`, key.partition_no])
   const rows = mergeGroups(reader, unheld, ['scope', 'topic']).map(toWaiting)
@@ -132,7 +116,7 @@ interface Topic extends Waiting {
   readonly groups: readonly string[]
 }
 
-export async function findUnmatchedTopics({ store, maxCount }: BoundedReader): Promise<Unattended[]> {
+async function findUnmatchedTopics({ store, maxCount }: BoundedReader): Promise<Unattended[]> {
   const { table, dialect } = store
   const log = sql`from ${table('queue_message')} where topic = known.topic`
   const isRead = sql`exists (select 1 from ${table('queue_group')} where topic = known.topic)`
@@ -186,7 +170,6 @@ export function judgeTopics(topics: readonly Topic[]): Unattended[] {
         published === undefined
           ? 'this is normal before the first message; otherwise check that the publisher uses the same topic name'
           : `there are messages in the topic "${published.topic}": check which of the two topic names is misspelled`,
-      oldestAgeMs: undefined,
     }))
   })
 }
@@ -203,7 +186,7 @@ const REQUESTED: Grouping<'source' | 'topic'> = {
  * Finds requested retries of dead letters that cannot run because there is no consumer. Outbox retries need
  * no consumer: they move the message back into the outbox immediately.
  */
-export async function findUnattendedRetries(reader: BoundedReader): Promise<Unattended[]> {
+async function findUnattendedRetries(reader: BoundedReader): Promise<Unattended[]> {
   const { groups } = await countGroups(reader, REQUESTED)
   const rows = (await withoutHolder(reader, groups, (key) => [`${key.source}/${key.topic}`])).map(toWaiting)
   return rows.map(({ source, topic, messages }) => ({
@@ -212,7 +195,6 @@ export async function findUnattendedRetries(reader: BoundedReader): Promise<Unat
     subject: `"${source}"`,
     found: `the retry of ${plural(String(messages), 'dead letter')} of "${source}" in the topic "${topic}" was requested, and no consumer of this group runs`,
     advice: 'start a process with this consumer',
-    oldestAgeMs: undefined,
   }))
 }
 
