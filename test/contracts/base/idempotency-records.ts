@@ -158,16 +158,6 @@ export function describeIdempotencyRecords({ describe, it, expect }: TestKit, fi
       expect(order).toEqual(['committing', 'taken over'])
     })
 
-    it('refuses an attempt whose epoch is below the recorded epoch', async () => {
-      await record(fixture.store, { ...key, epoch: 2n ** 53n + 1n })
-      expect(await codeOf(record(fixture.other, { ...key, epoch: 2n ** 53n }))).toBe('STALE_EPOCH')
-      expect(await record(fixture.other, { ...key, epoch: 2n ** 53n + 1n })).toMatchObject({
-        kind: 'repeated',
-        epoch: 2n ** 53n + 1n,
-      })
-      expect(await record(fixture.other, { ...key, epoch: 2n ** 62n })).toMatchObject({ kind: 'repeated' })
-    })
-
     it('prunes only idempotency records that have expired, in batches', async () => {
       const ids = Array.from({ length: 1_025 }, (_, i) => `old${i}`)
       await fixture.store.transaction((tx) =>

@@ -1,6 +1,6 @@
 /** Tells `worker.drain` whether the store has work that is due. */
 
-import { outboxSource } from '../messaging/dead-letters/source.ts'
+import { consumerScope, inboxSource, outboxSource } from '../messaging/dead-letters/source.ts'
 import { readRoute, unreadInQueue } from '../messaging/queue/route.ts'
 import { PAUSED } from '../primitives/lease/pause.ts'
 import { type Sql, sql } from '../store/sql/sql.ts'
@@ -51,7 +51,7 @@ export async function mayStayIdle(
     if (consumer === undefined) return []
     // Only a running consumer shortens a stored retry pause that is too long.
     return sql`exists (select 1 from ${table('queue_group')} where topic = ${consumer.topic} and group_name = ${consumer.group} and partitions = ${partitions})
-      and not exists (select 1 from ${table('inbox_parked')} where scope = ${`inbox/${consumer.group}`} and topic = ${consumer.topic})`
+      and not exists (select 1 from ${table('inbox_parked')} where scope = ${inboxSource(consumer.group)} and topic = ${consumer.topic})`
   })
   if (
     (await store.read(sql`select 1 as found where ${sql.join([sql`1 = 1`, ...known], ' and ')}`)).length === 0
@@ -72,7 +72,7 @@ async function hasDueRows(owner: Internals, all: readonly DefinedWork[]): Promis
     sql`select name from ${owner.store.table('lease')} where scope = ${PAUSED}`,
   )
   const active = all.filter(({ saga, consumer }) => {
-    const scope = saga ? scopeOf(saga.name) : `inbox/${consumer?.group}/${consumer?.topic}`
+    const scope = saga ? scopeOf(saga.name) : consumer && consumerScope(consumer)
     return rows.every(({ name }) => name !== scope)
   })
   // One statement has one snapshot, so it sees work that moves from one table to another.
@@ -109,10 +109,10 @@ function dueRows({ store, outbox, brokers }: Internals, all: readonly DefinedWor
       const { topic, group } = consumer
       return [
         unreadInQueue(store, consumer),
-        sql`select 1 from ${table('inbox_parked')} where scope = ${`inbox/${group}`} and topic = ${topic}
+        sql`select 1 from ${table('inbox_parked')} where scope = ${inboxSource(group)} and topic = ${topic}
           group by key_queue having max(due_at_ms) <= ${soon} or count(request) > 0`,
         sql`select 1 from ${table('dead_letter')}
-          where source = ${`inbox/${group}`} and topic = ${topic} and retry_requested = 1`,
+          where source = ${inboxSource(group)} and topic = ${topic} and retry_requested = 1`,
       ]
     }),
   ]
@@ -123,7 +123,7 @@ export function scopesOf({ outbox, brokers }: Internals, all: readonly DefinedWo
   return [
     ...[outbox.name, ...brokers.keys()].map((name) => outboxSource(name)),
     ...all.flatMap(({ saga }) => (saga ? scopeOf(saga.name) : [])),
-    ...all.flatMap(({ consumer }) => (consumer ? `inbox/${consumer.group}/${consumer.topic}` : [])),
+    ...all.flatMap(({ consumer }) => (consumer ? consumerScope(consumer) : [])),
     ...all.flatMap(({ recurring }) => (recurring ? `schedule/${recurring.name}` : [])),
   ]
 }

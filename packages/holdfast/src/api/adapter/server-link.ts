@@ -4,6 +4,7 @@ import { cancelStatement } from '../../store/postgres/postgres-cancel.ts'
 import type { PgClientLike } from '../../store/postgres/postgres-client.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
+import { URGENT } from '../../store/transaction/transaction-options.ts'
 import { type WatchedTransaction, watchReplies } from './reply-watch.ts'
 
 /** Differs between two databases, also if they have the same name on two servers. */
@@ -11,7 +12,6 @@ const DATABASE = "current_database()::text || ' ' || extract(epoch from pg_postm
 /** A setting that lasts exactly as long as the transaction. */
 export const MARK = "set_config('holdfast.transaction', 'open', true) as mark"
 export const READ_MARK = "select current_setting('holdfast.transaction', true) as mark"
-const URGENT = { urgent: true, timeoutMs: 10_000 }
 
 export interface Identified {
   /** Cancels the running statement of this transaction, and never of a later one. */

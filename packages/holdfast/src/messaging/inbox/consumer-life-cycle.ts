@@ -12,6 +12,7 @@ import { isLeased } from '../../primitives/lease/heartbeat.ts'
 import { PAUSED } from '../../primitives/lease/pause.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
+import { consumerScope, inboxSource } from '../dead-letters/source.ts'
 import { deleteGroup, type GroupName, lockTopic } from '../queue/log.ts'
 
 export interface ConsumerName extends GroupName {
@@ -76,7 +77,7 @@ export async function renameConsumer(
 /** The FROM and WHERE clauses for each kind of row that `removeConsumer` looks at. */
 export function rowsOfConsumer(store: Store, { topic, group }: GroupName) {
   const { table } = store
-  const [source, scope] = [`inbox/${group}`, `inbox/${group}/${topic}`]
+  const [source, scope] = [inboxSource(group), consumerScope({ group, topic })]
   return {
     held: sql`${table('lease')} where scope in (${scope}, ${`${scope}/members`}) and ${isLeased(store)}`,
     queued: sql`${table('queue_pending')} where group_id = (select id from ${table('queue_group')} where topic = ${topic} and group_name = ${group})`,
@@ -94,7 +95,7 @@ export function rowsOfConsumer(store: Store, { topic, group }: GroupName) {
  */
 export function removeConsumer(store: Store, consumer: GroupName): Promise<boolean> {
   const { held, queued: _, ...others } = rowsOfConsumer(store, consumer)
-  const [lease, scope] = [store.table('lease'), `inbox/${consumer.group}/${consumer.topic}`]
+  const [lease, scope] = [store.table('lease'), consumerScope(consumer)]
   async function remove(tx: Transaction): Promise<boolean> {
     await lockTopic(tx, consumer.topic)
     // The locks keep a process from acquiring a partition until the commit.

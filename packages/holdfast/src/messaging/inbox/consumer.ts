@@ -7,6 +7,7 @@ import { type Background, BackgroundPart, type Life } from '../../primitives/wor
 import { runTogether } from '../../primitives/worker/run-together.ts'
 import { PrioritySemaphore } from '../../store/priority-semaphore.ts'
 import type { Store } from '../../store/store.ts'
+import { consumerScope } from '../dead-letters/source.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
 import { retryDeadLetters } from './dead-letter-retries.ts'
 import type { MessageSource } from './message-source.ts'
@@ -152,7 +153,7 @@ class ConsumerRun {
       onFailed: this.#failed.reject,
     }
     return runPartitions({ ...life, started }, this.#store, {
-      scope: leaseScope(group, topic),
+      scope: consumerScope({ group, topic }),
       names: this.partitionNames,
       owner,
       ttlMs,
@@ -171,8 +172,4 @@ class ConsumerRun {
     for (const { source } of this.#partitions) if (source === undefined) return
     this.#life.started()
   }
-}
-
-function leaseScope(group: string, topic: string): string {
-  return `inbox/${group}/${topic}`
 }

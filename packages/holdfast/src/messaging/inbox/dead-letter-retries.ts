@@ -21,6 +21,7 @@ import { orAbort } from '../../core/time/abort.ts'
 import type { Life } from '../../primitives/worker/background.ts'
 import { every } from '../../primitives/worker/every.ts'
 import type { Store } from '../../store/store.ts'
+import { inboxSource } from '../dead-letters/source.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
 import {
   findRequested,
@@ -105,7 +106,7 @@ export async function retryDeadLetters(
 }
 
 async function retryParked(store: Store, group: string, sources: readonly MessageSource[]): Promise<void> {
-  for (const { topic, partition_no, key_queue } of await readRequested(store, `inbox/${group}`))
+  for (const { topic, partition_no, key_queue } of await readRequested(store, inboxSource(group)))
     sources
       .find((source) => source.topic === topic && source.partition === Number(partition_no))
       ?.parking.retryNow(key_queue)

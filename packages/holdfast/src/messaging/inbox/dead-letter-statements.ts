@@ -5,15 +5,11 @@ import type { BegunTransaction, Store, Transaction } from '../../store/store.ts'
 import type { Message } from '../broker/broker.ts'
 import { matching } from '../dead-letters/dead-letters.ts'
 import { errorColumns, putDeadLetter } from '../dead-letters/insert-dead-letter.ts'
+import { inboxSource } from '../dead-letters/source.ts'
 import { idempotencyRecordOf } from './handle.ts'
 import { fittingIds, MESSAGE_BYTES, type MessageRow, messageOfInboxRow, PAGE_MAX } from './page.ts'
 import type { ParkingPlace } from './parked-rows.ts'
 import type { Work } from './work.ts'
-
-/** Returns the `source` column of this group's dead letters. */
-function inboxSource(group: string): string {
-  return `inbox/${group}`
-}
 
 /**
  * Stores the message as a dead letter and marks it as handled, so that duplicates are skipped. Returns false

@@ -2,6 +2,7 @@ import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { writeIdempotencyRecord } from '../../primitives/idempotency/record.ts'
 import type { Transaction } from '../../store/store.ts'
 import type { Message } from '../broker/broker.ts'
+import { inboxSource } from '../dead-letters/source.ts'
 import { type ReceivedMessage, type ReceiveOptions, receive } from './received-message.ts'
 
 /**
@@ -9,7 +10,7 @@ import { type ReceivedMessage, type ReceiveOptions, receive } from './received-m
  * includes the topic, so different topics may use the same ids.
  */
 export function idempotencyRecordOf(group: string, message: Pick<Message, 'id' | 'topic'>) {
-  return { scope: `inbox/${group}`, id: message.id, phase: message.topic }
+  return { scope: inboxSource(group), id: message.id, phase: message.topic }
 }
 
 /**

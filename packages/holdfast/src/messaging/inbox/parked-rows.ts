@@ -7,6 +7,7 @@ import { type Sql, type SqlValue, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import type { Broker, Message } from '../broker/broker.ts'
 import { partitionOf } from '../broker/partition.ts'
+import { inboxSource } from '../dead-letters/source.ts'
 import { fittingIds, MESSAGE_BYTES, type MessageRow, messageOfInboxRow } from './page.ts'
 import type { Work } from './work.ts'
 
@@ -115,7 +116,7 @@ export async function repartition(
     // Further dead letters are still retried, but not by the holder of their key.
     [store.table('dead_letter'), sql`source`, sql` limit 10000`],
   ] as const) {
-    const ofGroup = sql`${scope} = ${`inbox/${group}`} and topic = ${topic}`
+    const ofGroup = sql`${scope} = ${inboxSource(group)} and topic = ${topic}`
     const rows = await store.read<{ name: string; partition_no: number | null }>(
       sql`select distinct ${name} as name, partition_no from ${table} where ${ofGroup}${limit}`,
     )

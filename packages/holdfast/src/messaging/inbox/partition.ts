@@ -9,6 +9,7 @@ import type { Activity, Life } from '../../primitives/worker/background.ts'
 import type { PrioritySemaphore } from '../../store/priority-semaphore.ts'
 import type { Store } from '../../store/store.ts'
 import type { Subscription } from '../broker/broker.ts'
+import { inboxSource } from '../dead-letters/source.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
 import { type ConsumerSession, closeSession, openSession } from './crash-records.ts'
 import { readDeadKeys } from './dead-letter-statements.ts'
@@ -113,7 +114,7 @@ export class ConsumerPartition implements LeasedPart {
     const { group, prefetch, from, owner, broker } = options
     const [topic, partition] = [this.#topic, Number(this.#lease.name)]
     const session: ConsumerSession = { scope: this.#lease.scope, partition, owner }
-    const place = { scope: `inbox/${group}`, topic, partition }
+    const place = { scope: inboxSource(group), topic, partition }
     const { lease, hasCrashed, keyQueues, deadKeys } = await store.transaction(
       async (tx) => {
         const lease = await holdLease(tx, this.#lease)

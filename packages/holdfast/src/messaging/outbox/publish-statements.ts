@@ -76,17 +76,10 @@ export async function readBacklog(
   store: Store,
   name: string,
 ): Promise<{ backlog: number; oldestAgeMs: number }> {
+  const rowsOf = (table: string) =>
+    sql`select published_at_ms from ${store.table(table)} where name = ${name}`
   const [row] = await store.read<{ backlog: unknown; oldest_age_ms: unknown }>(
-    sql`select count(*) as backlog, coalesce(${store.dialect.nowMs} - min(published_at_ms), 0) as oldest_age_ms from ${backlogRows(store)} where name = ${name}`,
+    sql`select count(*) as backlog, coalesce(${store.dialect.nowMs} - min(published_at_ms), 0) as oldest_age_ms from (${rowsOf('outbox_parked')} union all ${rowsOf('outbox')}) as waiting`,
   )
   return { backlog: Number(row?.backlog), oldestAgeMs: Math.max(0, Number(row?.oldest_age_ms)) }
-}
-
-/**
- * Returns a subquery with the rows of `outbox` and `outbox_parked`, for use in a FROM clause. `attempts` is
- * null for messages that are not parked.
- */
-function backlogRows(store: Store): Sql {
-  return sql`(select name, partition_no, published_at_ms, attempts from ${store.table('outbox_parked')}
-    union all select name, partition_no, published_at_ms, null from ${store.table('outbox')}) as backlog_rows`
 }

@@ -6,13 +6,6 @@ import { RECORD_RETENTION_MS } from './tables.ts'
 
 export interface IdempotencyRecordOptions extends IdempotencyRecordKey {
   /**
-   * Set this to the attempt number to reject outdated attempts, as sagas do. The call fails if the
-   * idempotency record was recorded with a higher epoch.
-   *
-   * By default there is no such check. The stored epoch is then the epoch of `lease`, or 0 without a lease.
-   */
-  readonly epoch?: bigint
-  /**
    * Set this to make the call fail if your lease was taken over. Recording a new idempotency record also
    * blocks takeovers until the transaction ends.
    */
@@ -37,7 +30,7 @@ export interface LeaseEpoch {
 export interface StoredIdempotencyRecord {
   /** The text that `storeRecordResult` wrote, or null. */
   readonly result: string | null
-  /** The epoch with which the idempotency record was recorded. */
+  /** The epoch of the lease under which the record was written, or 0. */
   readonly epoch: bigint
 }
 
@@ -77,7 +70,7 @@ export interface RecordedIds {
 /**
  * Writes several idempotency records, each with the guarantee of `writeIdempotencyRecord`. Sends one
  * statement, and a second statement if some idempotency records were already recorded.
- * @throws STALE_EPOCH if the lease or one of the idempotency records has a newer epoch
+ * @throws STALE_EPOCH if the lease has a newer epoch
  */
 export async function writeIdempotencyRecords(
   tx: Transaction,
@@ -141,7 +134,7 @@ async function insertIdempotencyRecords(
   options: Omit<IdempotencyRecordOptions, 'id'>,
   ids: readonly string[],
 ): Promise<string[]> {
-  const { scope, phase = '', epoch, lease, retentionMs = RECORD_RETENTION_MS } = options
+  const { scope, phase = '', lease, retentionMs = RECORD_RETENTION_MS } = options
   const { dialect } = tx.store
   const table = tx.store.table('idempotency_record')
   const [only = ''] = ids
@@ -157,7 +150,7 @@ async function insertIdempotencyRecords(
   ].filter((source) => source instanceof Sql)
   const from = sources.length > 0 ? sql` from ${sql.join(sources)}` : sql``
   const id = many ? sql`wanted.id` : sql`${only}`
-  const select = sql`select ${scope}, ${id}, ${phase}, ${epoch ?? lease?.epoch ?? 0n}, ${dialect.nowMs}, ${BigInt(retentionMs)}${from} where 1 = 1`
+  const select = sql`select ${scope}, ${id}, ${phase}, ${lease?.epoch ?? 0n}, ${dialect.nowMs}, ${BigInt(retentionMs)}${from} where 1 = 1`
   if (!many) {
     const changed = await tx.execute(
       dialect.insertSelect(table, COLUMNS, select, { skipExisting: '(scope, id, phase)' }),
@@ -179,7 +172,7 @@ function heldLease({ store }: Transaction, lease: LeaseEpoch): Sql {
 /** Returns the stored idempotency records of these ids. @throws STALE_EPOCH */
 async function findIdempotencyRecords(
   tx: Transaction,
-  { scope, phase = '', epoch, lease }: Omit<IdempotencyRecordOptions, 'id'>,
+  { scope, phase = '', lease }: Omit<IdempotencyRecordOptions, 'id'>,
   ids: readonly string[],
 ): Promise<{ id: string; stored: StoredIdempotencyRecord }[]> {
   const { store } = tx
@@ -189,15 +182,7 @@ async function findIdempotencyRecords(
       where scope = ${scope} and phase = ${phase} and ${store.dialect.isOneOf(sql.ident('id'), 'text', ids)}`)
   return rows.map((row) => {
     if (lease !== undefined) refuseStale(lease, row.lease_epoch)
-    const stored = { result: row.result, epoch: BigInt(row.epoch) }
-    if (epoch !== undefined && stored.epoch > epoch) {
-      throw new HoldfastError('STALE_EPOCH', {
-        subject: `idempotency record "${row.id}" of "${scope}"`,
-        presented: epoch,
-        current: stored.epoch,
-      })
-    }
-    return { id: row.id, stored }
+    return { id: row.id, stored: { result: row.result, epoch: BigInt(row.epoch) } }
   })
 }
 

@@ -20,8 +20,7 @@ export const owners = new WeakMap<object, OwnScope>()
 export interface CallOptions {
   /** The name of the public function, as shown in error messages. */
   readonly subject: string
-  /** Without a store, only a transaction of a store is accepted. */
-  readonly store?: Store
+  readonly store: Store
   /** True if the function runs a callback of the application, which may use the same transaction. */
   readonly hasCallback?: boolean
   /** True if the function delays its write until COMMIT, as `publish` does in Holdfast's transactions. */
@@ -45,23 +44,18 @@ export function callIn<T>(
   work: Body<Transaction, T>,
 ): Promise<T> {
   const { subject, store, hasCallback = false } = options
-  const body =
-    options.mayLackTables || (store?.schemaCheck.state ?? 'passed') === 'passed'
-      ? work
-      : withSchemaCheck(work)
+  const body = options.mayLackTables || store.schemaCheck.state === 'passed' ? work : withSchemaCheck(work)
   if (given instanceof Scope) {
-    if (store !== undefined && engineOf(given.store) !== engineOf(store))
-      return Promise.reject(foreignTransaction(subject))
+    if (engineOf(given.store) !== engineOf(store)) return Promise.reject(foreignTransaction(subject))
     const run = () => body(given as unknown as Transaction)
     return given.track(run, given instanceof JoinedScope && given.isSync)
   }
   if (isWrapped(given)) {
-    if (store !== undefined && engineOf(given.store) !== engineOf(store))
-      return Promise.reject(foreignTransaction(subject))
+    if (engineOf(given.store) !== engineOf(store)) return Promise.reject(foreignTransaction(subject))
     return (async () => body(given))()
   }
-  const library = store && engineOf(store).library
-  if (store === undefined || library === undefined || Object(given) !== given)
+  const { library } = engineOf(store)
+  if (library === undefined || Object(given) !== given)
     return Promise.reject(unknownTransaction(subject, store, given))
 
   const opener = owners.get(given)
@@ -153,12 +147,8 @@ function foreignTransaction(subject: string): HoldfastError<'CONFIG_INVALID'> {
   return new HoldfastError('CONFIG_INVALID', { subject, problems: ['tx belongs to another holdfast()'] })
 }
 
-function unknownTransaction(
-  subject: string,
-  store: Store | undefined,
-  given: unknown,
-): HoldfastError<'CONFIG_INVALID'> {
-  const library = store && engineOf(store).library
+function unknownTransaction(subject: string, store: Store, given: unknown): HoldfastError<'CONFIG_INVALID'> {
+  const { library } = engineOf(store)
   const expected = library
     ? `an open ${library.name} transaction of the database that you passed to holdfast()`
     : 'a transaction from hf.transaction or another callback of Holdfast'

@@ -15,7 +15,7 @@ import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import type { Deadline } from '../engine/deadline.ts'
 import type { Session, Statement, StatementResult } from '../engine/engine.ts'
 import { awaitReply } from './await-reply.ts'
-import { ROLLBACK_TIMEOUT_MS, type StoreContext } from './run-callback.ts'
+import { ROLLBACK_TIMEOUT_MS } from './run-callback.ts'
 
 interface CommitOptions {
   /** A statement to send in the same round trip as COMMIT. */
@@ -34,7 +34,6 @@ type KnownOutcome = 'applied' | 'not-applied'
  * @throws COMMIT_UNKNOWN, or the error that prevented the commit
  */
 export async function commitTransaction(
-  _context: StoreContext,
   session: Session,
   { last, alone, readOnly, deadline }: CommitOptions,
 ): Promise<void> {

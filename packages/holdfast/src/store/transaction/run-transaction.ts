@@ -109,7 +109,7 @@ async function runOnce<T>(
   const readOnly = mode.readOnly === true
   let last: Statement | undefined
   const { session, scope, result } = await runCallback(context, options, run)
-  await commitTransaction(context, session, { last, alone, readOnly, deadline })
+  await commitTransaction(session, { last, alone, readOnly, deadline })
   if (scope.hooks.length > 0) await runHooks(scope, result)
   return result
 

@@ -2,6 +2,7 @@
 
 import { plural } from '../../../core/text/plural.ts'
 import { checkArguments } from '../../../core/validation/arguments.ts'
+import { consumerScope } from '../../../messaging/dead-letters/source.ts'
 import {
   type ConsumerName,
   readConsumerNames,
@@ -139,7 +140,7 @@ function abandonedRun(store: Store, name: string): Sql {
 }
 
 function itemOf({ topic, group }: GroupName): Item {
-  return [`inbox/${group}/${topic}`, JSON.stringify({ topic, group })]
+  return [consumerScope({ group, topic }), JSON.stringify({ topic, group })]
 }
 
 function previewed(select: () => Promise<Preview[]>, change: (...item: Item) => Promise<boolean>): Targets {

@@ -148,11 +148,11 @@ class StoreEngine implements LockEngine {
   }
 
   async list({ limit }: { readonly limit: number }): Promise<LockInfo[]> {
-    return this.#read(sql`1 = 1`, limit)
+    return readHeldLocks(this.#store, sql`1 = 1`, limit)
   }
 
   async show(name: string): Promise<LockInfo | undefined> {
-    const [info] = await this.#read(sql`name = ${name}`, 1)
+    const [info] = await readHeldLocks(this.#store, sql`name = ${name}`, 1)
     return info
   }
 
@@ -173,10 +173,6 @@ class StoreEngine implements LockEngine {
     const listener = this.#listener
     this.#listener = undefined
     await listener?.stop()
-  }
-
-  #read(where: Sql, limit: number): Promise<LockInfo[]> {
-    return readHeldLocks(this.#store, where, limit)
   }
 
   /** Runs with priority, because transactions that wait for this lock may have filled the pool. */

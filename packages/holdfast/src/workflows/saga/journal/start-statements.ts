@@ -55,10 +55,6 @@ export function selectStarts({ dialect: { nowMs } }: Store, from: Sql): Sql {
 const UNLESS_TAKEN = sql.raw(`on conflict (id) do update set incarnation = current.incarnation
   where current.incarnation = excluded.incarnation returning id, incarnation, started_at_ms`)
 
-function startStatement(store: Store, sagas: readonly NewSaga[]): Sql {
-  return insertStartsFrom(store, rowsOf(store.dialect, 'g', START, sagas.map(startValues)))
-}
-
 /** `rows` has the alias `g` and the columns `START`. */
 export function insertStartsFrom(store: Store, rows: Sql): Sql {
   return sql`insert into ${store.table('saga')} as current (${START_NAMES}) ${selectStarts(store, rows)} ${UNLESS_TAKEN}`
@@ -69,7 +65,9 @@ export async function insertSagas(
   tx: Transaction,
   sagas: readonly NewSaga[],
 ): Promise<ReadonlyMap<string, number>> {
-  const rows = await tx.query<{ id: string; started_at_ms: unknown }>(startStatement(tx.store, sagas))
+  const rows = await tx.query<{ id: string; started_at_ms: unknown }>(
+    insertStartsFrom(tx.store, rowsOf(tx.store.dialect, 'g', START, sagas.map(startValues))),
+  )
   for (const { partition } of sagas) wakeAfter(tx, () => wakeRunner(tx.store, partition))
   return new Map(rows.map((row) => [row.id, Number(row.started_at_ms)]))
 }

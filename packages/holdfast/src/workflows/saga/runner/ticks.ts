@@ -14,21 +14,21 @@ export function nextTick(cron: string, timezone: string | undefined, after: Date
   return new Cron(cron, { timezone: timezone ?? 'UTC', paused: true }).nextRun(after)
 }
 
-/** Returns the latest scheduled time after `delayMs` and up to `nowMs`, or undefined if none exists. */
+/** Returns the latest scheduled time after `afterMs` and up to `nowMs`, or undefined if none exists. */
 export function latestTick(
   { cron, timezone }: { readonly cron: string; readonly timezone?: string | undefined },
-  delayMs: number,
+  afterMs: number,
   nowMs: number,
 ): Date | undefined {
   const next = (ms: number): Date | undefined => {
     const tick = nextTick(cron, timezone, new Date(ms))
     return tick !== null && tick.getTime() <= nowMs ? tick : undefined
   }
-  let latest = next(delayMs)
+  let latest = next(afterMs)
   if (latest === undefined) return undefined
   // Search backwards from now, doubling the distance each time. Visiting every missed tick would be too slow,
   // because a long outage can span millions of them.
-  for (let backMs = 1_000; nowMs - backMs > delayMs; backMs *= 2) {
+  for (let backMs = 1_000; nowMs - backMs > afterMs; backMs *= 2) {
     const recent = next(nowMs - backMs)
     if (recent === undefined) continue
     latest = recent
