@@ -59,7 +59,7 @@ export class Process {
     return this.number(select)
   }
 
-  /** The pages of tables and indexes that a call of `work` touches, with the periodic work meanwhile. */
+  /** The pages of tables and indexes that a call of `work` touches, with the periodic work of that time. */
   async pagesOf(count: number, work: () => Promise<unknown>): Promise<number> {
     const pages =
       'select sum(heap_blks_hit + heap_blks_read + coalesce(idx_blks_hit + idx_blks_read, 0)) from pg_statio_user_tables'
@@ -165,7 +165,7 @@ export async function idleStores(url: string, count: number, ms: number) {
   return { statements, connections }
 }
 
-/** The growth per second of a statistic, beside idle consumers. */
+/** The growth per second of a statistic, with idle consumers. */
 export async function idleWrites(url: string, consumers: number, select: string): Promise<number> {
   await using process = new Process(url)
   await startEvents(process, consumers - 1)

@@ -29,7 +29,7 @@ export async function hasDueWork(owner: Internals, all: readonly DefinedWork[]):
     (await hasDueRows(owner, all))
   )
     return true
-  // A run that has ended meanwhile can make a missed tick due.
+  // A run that has ended since the first read can make a missed tick due.
   return (await read()).some(
     ({ run }, i) => run?.id !== before[i]?.run?.id || run?.state !== before[i]?.run?.state,
   )

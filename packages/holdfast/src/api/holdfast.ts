@@ -175,7 +175,7 @@ export interface Holdfast<Tx> extends AnyHoldfast {
   worker(definitions: readonly WorkDefinition[], options?: WorkerOptions): Worker
   /**
    * Creates or upgrades Holdfast's schema and tables. It has no time limit. If a table is locked, it waits about
-   * a second, lets the writers pass, and tries again.
+   * a second, lets the writers pass, and retries.
    *
    * Many processes can call it concurrently.
    * The first migration grants nothing to other roles, even under default privileges. For your

@@ -158,7 +158,7 @@ export class WorkerRun {
       while ((await cleanUp(late)) === 'more') if (clock.monotonic() >= startMs + ms) return false
       return true
     }
-    // This begins before the parts have started, and continues beside them.
+    // This begins before the parts have started, and continues while they run.
     const first = this.#tolerate(orAbort(cleanUpFor(timeoutMs * CLEANUP_SHARE), late), late)
     await orAbort(first, AbortSignal.timeout(Math.ceil(timeoutMs * CLEANUP_SHARE))).catch(() => {})
     const isIdle = await this.#untilIdle(startMs + timeoutMs, idleMs, signal)

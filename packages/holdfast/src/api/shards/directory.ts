@@ -9,7 +9,7 @@
  * - A new fact is inserted in one order: home first, then by name. Two processes that race with different maps
  *   meet in the first store that is up, where the primary key decides.
  *
- * This detects mistakes, and is no consensus. It can miss one if both stores of a fact are unreachable.
+ * This detects mistakes, and is not a consensus protocol. It can miss one if both stores of a fact are unreachable.
  */
 
 import { orAbort } from '../../core/time/abort.ts'

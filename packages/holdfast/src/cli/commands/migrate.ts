@@ -13,7 +13,7 @@ export const migrateCommand: Command = {
   name: 'migrate',
   summary: "create Holdfast's tables, or upgrade them to the newest version",
   description: [
-    'Has no time limit. If a table is locked, it waits about a second, lets the writers pass, and tries again.',
+    'Has no time limit. If a table is locked, it waits about a second, lets the writers pass, and retries.',
     'If several processes run it concurrently, only one of them migrates.',
     "This is the only command whose database role needs the privilege to create Holdfast's tables.",
   ].join('\n'),

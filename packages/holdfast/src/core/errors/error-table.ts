@@ -1,3 +1,8 @@
+/**
+ * Every error code, with its outcome, message, cause and remedy. The file is long because it is one flat table
+ * without logic. The type of each error's `details` and the reference page on errors are both derived from it.
+ */
+
 /** Whether the write of a failed call took effect. */
 export type Outcome = 'applied' | 'not-applied' | 'unknown'
 

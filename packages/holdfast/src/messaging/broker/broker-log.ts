@@ -1,6 +1,6 @@
 import { consoleLog, type Log } from '../../core/diagnostics/log.ts'
 
-/** The method with which `holdfast()` gives its log to a broker. */
+/** The method with which `holdfast()` passes its log to a broker. */
 const INHERIT_LOG = Symbol('inherit log')
 
 /** Returns the log of a broker: its own, or else the inherited one. Spread `heir` into the broker. */

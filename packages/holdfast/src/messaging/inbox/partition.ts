@@ -74,7 +74,7 @@ export class ConsumerPartition implements LeasedPart {
     const { log, stopping } = this.#context.life
     const { signal, name } = this.#lease
     if (signal.aborted && !this.#draining.signal.aborted && !stopping.aborted)
-      log.warn('lost a partition; its next holder will handle the unfinished messages', {
+      log.warn('lost its lease on some events; the next holder will handle the unfinished ones', {
         topic: this.#topic,
         partition: name,
         error: signal.reason,
@@ -186,7 +186,7 @@ export class ConsumerPartition implements LeasedPart {
           .transaction((tx) => closeSession(tx, session), { timeoutMs: CLOSE_MS, urgent: true })
           .catch((error: unknown) => {
             life.log.warn(
-              'could not record that this consumer left a partition; the next consumer will assume a crash',
+              'could not record that this consumer has stopped reading; the next consumer will assume a crash',
               {
                 topic,
                 partition,

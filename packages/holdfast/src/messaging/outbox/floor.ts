@@ -21,7 +21,7 @@ export const FULL_CHECK_MS = 600_000
 export const INDEX_SCANS_ONLY =
   'language plpgsql set enable_seqscan = off set enable_bitmapscan = off set plan_cache_mode = force_generic_plan set jit = off'
 
-/** A text that changes if the server restarts or fails over, or if the relation is created or emptied anew. */
+/** A text that changes if the server restarts or fails over, or if the relation is recreated or emptied. */
 export function eraOf(relation: string): string {
   return `date_part('epoch', pg_postmaster_start_time())::numeric || ' ' || pg_relation_filepath(${literal(relation)}::regclass)`
 }

@@ -79,6 +79,6 @@ function matches({ store }: Transaction, rows: readonly PendingRow[]): Sql {
 }
 
 function finished({ scope, name, epoch }: LeaseEpoch): HoldfastError {
-  const subject = `a message of partition ${name} of "${scope}"`
+  const subject = `a message under the lease ${name} of "${scope}"`
   return new HoldfastError('STALE_EPOCH', { subject, presented: epoch, current: undefined })
 }

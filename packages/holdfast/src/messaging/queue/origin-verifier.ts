@@ -58,6 +58,6 @@ export class OriginVerifier {
 export function serverChanged(): HoldfastError<'STORE_UNAVAILABLE'> {
   return new HoldfastError('STORE_UNAVAILABLE', {
     reason:
-      'the server has restarted or failed over since the relay read the batch; the relay will read the batch again',
+      'the server has restarted or failed over since the worker read the batch; it will read the batch again',
   })
 }

@@ -1,4 +1,4 @@
-/** Runs migrations beside a working application. See docs/design/0051-stored-data.md. */
+/** Runs migrations while the application keeps working. See docs/design/0051-stored-data.md. */
 
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { backoffMs } from '../../core/time/backoff.ts'
@@ -23,7 +23,7 @@ import {
 export interface MigrationProgress {
   /** Such as `version 2` or `index outbox_topic`. */
   readonly step: string
-  /** `blocked` means that another session holds a lock, and that the step will be tried again. */
+  /** `blocked` means that another session holds a lock, and that the step will be retried. */
   readonly state: 'started' | 'running' | 'blocked'
   readonly elapsedMs: number
 }

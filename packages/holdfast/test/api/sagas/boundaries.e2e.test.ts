@@ -1,4 +1,4 @@
-/** What may reach a saga, and how far one saga's trouble may spread. */
+/** The events that may reach a saga, and how far one saga's trouble may spread. */
 import { defineSagaReplies, type OwnTransaction, replyToSaga, sagaHandler } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'
 import { idempotent } from 'holdfast/http'
@@ -94,7 +94,7 @@ describe.each(storeKinds)('on %s', (kind) => {
     const handle = await job.start(hf, undefined)
     await hf.worker([job, on, kitchen]).drain()
     await hf.transaction(async (tx) => replyToSaga(hf, tx, await address.promise))
-    // `advance` does not move the time that the database gives to a message.
+    // `advance` does not move the time that the database stores with a message.
     const outbox = `${kind === 'postgres' ? 'holdfast.' : ''}holdfast_outbox`
     await hf.transaction((tx) =>
       tx.execute(`update ${outbox} set published_at_ms = published_at_ms + ${delayMs}`),

@@ -1,5 +1,5 @@
 /**
- * Erases one person's data. Whatever prevents a repetition stays: the ids of sagas and of handled events, and
+ * Erases one person's data. The values that prevent a repetition stay: the ids of sagas and of handled events, and
  * idempotency keys. Unfinished work is refused and named, because it still needs its data.
  *
  * No index serves these searches, because each would slow down every write. They read whole tables.

@@ -250,7 +250,7 @@ export class RelayPublisher {
     const isRaised = await raiseEpoch(store, lease, seen).catch(() => false)
     if (isRaised)
       life.log.warn(
-        'the broker has seen newer epochs than this relay has, probably because the outbox was restored from a backup; continuing with a higher epoch',
+        'the broker has seen newer epochs than this worker has, probably because the outbox was restored from a backup; continuing with a higher epoch',
         { partition: id, epoch: lease.epoch, seen },
       )
   }

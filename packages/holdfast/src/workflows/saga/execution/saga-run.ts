@@ -18,7 +18,8 @@
  * - Once the run has ended, its calls never settle, and the suspended code is garbage-collected. Throwing
  *   would be wrong: the saga's code could catch the error and take a path that no replay takes.
  *
- * See also timeline.ts (the order of events), active-calls.ts (waits) and cancellation.ts (the pivot).
+ * The class is long because each transition must check and set the same private state. The other parts have their
+ * own files: timeline.ts (the order of events), active-calls.ts (waits) and cancellation.ts (the pivot).
  */
 
 import { restoreContext } from '../../../core/context/carrier.ts'

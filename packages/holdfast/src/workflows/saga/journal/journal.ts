@@ -13,7 +13,7 @@
  * - If the database rejects a batch, or a row stays locked, each saga is retried alone. These retries do not
  *   count towards `maxInFlight`, so that one saga cannot block the others.
  * - After a lock, these retries share one connection and are not urgent, so that they cannot delay a lease's
- *   renewal. Their sagas give up their slots meanwhile.
+ *   renewal. Their sagas give up their slots while they wait.
  */
 
 import { asBackgroundWork } from '../../../core/diagnostics/channels.ts'
@@ -368,7 +368,7 @@ function refusalOf(
 
 export function staleEpochError({ id, guard }: Pick<Author, 'id' | 'guard'>): HoldfastError<'STALE_EPOCH'> {
   return new HoldfastError('STALE_EPOCH', {
-    subject: `saga "${id}" in partition ${guard.partition}`,
+    subject: `saga "${id}" under the lease ${guard.partition}`,
     presented: guard.epoch,
     current: undefined,
   })

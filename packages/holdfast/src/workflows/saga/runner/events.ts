@@ -12,7 +12,7 @@ export interface PollResult {
   /** The partitions that have unread events. */
   readonly unread: readonly string[]
   readonly nowMs: number
-  /** The time until the next known work: 0 or less if it is due, and Infinity if there is none. */
+  /** The time until the next known work: 0 or less if it is due, and Infinity if none exists. */
   readonly idleMs: number
   /** The time of the first waiting saga or unread event, or Infinity. */
   readonly earliestMs: number

@@ -196,7 +196,7 @@ export class Partitions {
   async #takeOver(lease: HeldLease): Promise<void> {
     const { clock, stopping } = this.#life
     this.#pending.add(lease.name)
-    const activity = this.#life.activity('take over the sagas of a partition', { maxDelayMs: 2_000 })
+    const activity = this.#life.activity('take over sagas', { maxDelayMs: 2_000 })
     while (lease.isHeld() && !stopping.aborted) {
       try {
         await failpoint('saga.takeover')

@@ -1,5 +1,5 @@
 /**
- * A runner that stops, or hands a partition over, keeps the partition until its last step has ended. Meanwhile
+ * A runner that stops, or hands a partition over, keeps the partition until its last step has ended. Until then,
  * it moves the due sagas that have recorded no call to the partitions of other runners.
  *
  * A saga with calls must stay. Participants have seen its partition's epoch, and the epochs of two partitions
