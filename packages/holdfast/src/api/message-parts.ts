@@ -23,6 +23,7 @@ import {
 } from '../messaging/queue/route.ts'
 import type { WorkerQueue } from '../messaging/queue/store-queue.ts'
 import type { Background, Life } from '../primitives/worker/background.ts'
+import { hasOldSnapshot } from '../primitives/worker/due-floor.ts'
 import { runTogether } from '../primitives/worker/run-together.ts'
 import { brokerOf } from './brokers.ts'
 import type { DefinedConsumer, Internals, Transport } from './internals.ts'
@@ -104,7 +105,9 @@ export class MessageParts {
     const { owner, log, queue, relay, moverTtlMs } = this.#options
     const consumers = this.#options.consumers.filter(({ transport }) => transport === undefined)
     const { store, outbox } = owner
-    let route = await readRoute(store)
+    // The read would pass all versions of the head, and a mover notices another route by itself.
+    let route =
+      this.#running.get('relay')?.via === queue && hasOldSnapshot(store) ? null : await readRoute(store)
     const broker = await orAbort(brokerOf(owner, owner), life.stopping)
     if (route === null && broker !== undefined && !(await hasRelay(store, outbox.name))) {
       await orAbort(moveRoute(store, broker, consumers), life.stopping)

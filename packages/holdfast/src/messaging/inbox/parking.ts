@@ -28,6 +28,7 @@ import { orAbort } from '../../core/time/abort.ts'
 import { deferred } from '../../core/time/deferred.ts'
 import { type Alarm, after } from '../../core/time/timer.ts'
 import type { LeaseEpoch } from '../../primitives/idempotency/record.ts'
+import { hasOldSnapshot } from '../../primitives/worker/due-floor.ts'
 import type { PrioritySemaphore } from '../../store/priority-semaphore.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import type { Message } from '../broker/broker.ts'
@@ -266,7 +267,9 @@ export class Parking {
   #checkLater(waitedMs: number): Alarm {
     return after(this.#options.store.clock, CHECK_MS.withoutKeyQueues, async () => {
       const isDue = this.#keyQueues.size === 0 || waitedMs >= CHECK_MS.withKeyQueues
-      if (isDue) await this.#checkKeyQueues().catch((error: unknown) => this.#fail(error))
+      // The check would pass all dead rows, and no snapshot survives a failover.
+      if (isDue && !hasOldSnapshot(this.#options.store))
+        await this.#checkKeyQueues().catch((error: unknown) => this.#fail(error))
       if (!this.#closed.signal.aborted)
         this.#check = this.#checkLater(isDue ? 0 : waitedMs + CHECK_MS.withoutKeyQueues)
     })

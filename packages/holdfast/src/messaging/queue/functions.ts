@@ -4,6 +4,7 @@
  * A function saves round trips, and keeps its plans also behind a proxy. It can also forbid table scans: these
  * tables are usually empty, and a plan for an empty table would read every row for each message of a burst.
  */
+import { AHEAD_MS } from '../../primitives/worker/due-floor.ts'
 import { type MigrationNames, quoteBody } from '../../store/migrations/ddl.ts'
 import { CHANNEL, NOTICE_BYTES_MAX } from '../../store/notifications.ts'
 import { eraOf, INDEX_SCANS_ONLY } from '../outbox/floor.ts'
@@ -75,7 +76,8 @@ begin
   head_place := head_at;
   if is_check and outbox_name is not null then
     select min(due_at_ms) - now_ms into due_ms from generate_series(0, 15) as p, lateral (
-      select due_at_ms from ${nameOf('outbox_later')} where partition_no = p and name = outbox_name order by due_at_ms limit 1) as first_due;
+      select due_at_ms from ${nameOf('outbox_later')} where partition_no = p and name = outbox_name
+        and due_at_ms between coalesce(due_floor, -${NEVER}) and case when due_floor is null then ${NEVER} else now_ms + ${AHEAD_MS} end order by due_at_ms limit 1) as first_due;
   end if;
   is_lost := tail_topic is not null and coalesce(
     (select appended_at_ms <> tail_at_ms from ${message} where topic = tail_topic and log_offset = tail_offset),
@@ -112,7 +114,7 @@ end`
   const lease = 'lease_scope text, lease_epoch bigint, lease_owner text, run integer'
   const isAnyRow = 'log_offset = any(offsets) and appended_at_ms = times[array_position(offsets, log_offset)]'
   return [
-    `create function ${nameOf('queue_step')} (outbox_name text, sender text, now_ms bigint, is_search boolean, is_check boolean, is_full boolean, known_offset bigint, known_place text, tail_topic text, tail_offset bigint, tail_at_ms bigint, groups bigint[], parts integer[], topics text[], afters bigint[], limits integer[], helds integer[], wanted boolean[])
+    `create function ${nameOf('queue_step')} (outbox_name text, sender text, now_ms bigint, due_floor bigint, is_search boolean, is_check boolean, is_full boolean, known_offset bigint, known_place text, tail_topic text, tail_offset bigint, tail_at_ms bigint, groups bigint[], parts integer[], topics text[], afters bigint[], limits integer[], helds integer[], wanted boolean[])
 returns table (subscription integer, moved integer, is_more boolean, is_lost boolean, due_ms bigint, route text, era text, end_offset bigint, head_place text, log_offset bigint, appended_at_ms bigint, published_at_ms bigint, has_random_id smallint, message_id text, message_key text, payload text, headers text, bytes integer)
 ${INDEX_SCANS_ONLY} as ${quoteBody(step)}`,
     `create function ${nameOf('queue_claim')} (of_group bigint, part integer, at_offset bigint, at_ms bigint, ${lease}) returns integer
@@ -122,4 +124,5 @@ ${SETTINGS} set plan_cache_mode = force_generic_plan as ${quoteBody(claim(isAnyR
   ]
 }
 
+const NEVER = 2n ** 63n - 1n
 const SETTINGS = 'language plpgsql set enable_seqscan = off'

@@ -23,6 +23,7 @@ import { backoffMs } from '../../core/time/backoff.ts'
 import { PollInterval } from '../../core/time/poll-interval.ts'
 import { Wakeup } from '../../core/time/wakeup.ts'
 import { type Life, RETRY_BACKOFF } from '../../primitives/worker/background.ts'
+import { DueFloor } from '../../primitives/worker/due-floor.ts'
 import { WATCHED_POLL_MS, watchIdle } from '../../primitives/worker/idle-watch.ts'
 import type { Listening } from '../../store/notifications.ts'
 import { replanned } from '../../store/sql/replanned.ts'
@@ -70,6 +71,7 @@ export class QueueLoop implements LocalRelay {
   mover: Mover | undefined
   readonly #store: Store
   readonly #options: LoopOptions
+  readonly #delayed: DueFloor
   readonly #wakeup = new Wakeup()
   #tail: StepRequest['tail']
   #head: StepRequest['head'] = { offset: '-1', place: null }
@@ -92,6 +94,7 @@ export class QueueLoop implements LocalRelay {
   constructor(store: Store, options: LoopOptions) {
     this.#store = store
     this.#options = options
+    this.#delayed = new DueFloor(store, 'outbox_later')
   }
 
   expect(): void {}
@@ -197,7 +200,7 @@ export class QueueLoop implements LocalRelay {
   #watchIfIdle(polls: PollInterval): void {
     if (this.#isWoken || [...this.subscriptions].some(({ position }) => position.isWanted)) return
     const store = this.#store
-    const mayHaveWork = () => needsStep(store, this.mover?.outbox, this.#head)
+    const mayHaveWork = () => needsStep(store, this.mover?.outbox, this.#head, this.#delayed)
     const wake = (): void => {
       this.#checkAtMs = 0
       polls.pollNow()
@@ -226,7 +229,10 @@ export class QueueLoop implements LocalRelay {
       if (nowMs + 1 >= this.#dueAtMs) await this.#moveDelayed(signal)
       const request = this.#nextRequest(subscriptions, nowMs, isPoll)
       if (request.outbox !== null) await failpoint('queue.move.before')
-      const [summary, ...rows] = await step(this.#store, request, { signal })
+      const send = (floorMs = 0) => step(this.#store, { ...request, floorMs }, { signal })
+      const [summary, ...rows] = await (request.isCheck && request.outbox !== null
+        ? this.#delayed.poll(send, ([{ due_ms }]) => [due_ms])
+        : send())
       if (summary.moved) await failpoint('queue.move.after')
       const era = this.#era
       this.#era = summary.era ?? era
@@ -302,10 +308,10 @@ export class QueueLoop implements LocalRelay {
     const name = this.mover?.outbox
     if (name === undefined) return
     for (const { partition_no, delayed_ms } of await this.#store.read<DueTimes>(
-      readDueTimes(this.#store, name, PARTITIONS),
+      readDueTimes(this.#store, name, PARTITIONS, this.#delayed.ms),
     ))
       if (delayed_ms !== null && Number(delayed_ms) <= 0)
-        await moveDue(this.#store, { name, partition: Number(partition_no), signal })
+        await moveDue(this.#store, { name, partition: Number(partition_no), signal }, this.#delayed.ms)
   }
 
   #storeAcknowledgmentsIfDue(nowMs: number): void {

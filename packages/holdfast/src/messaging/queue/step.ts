@@ -10,6 +10,7 @@
  */
 
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
+import { type DueFloor, fromFloor } from '../../primitives/worker/due-floor.ts'
 import { WATCH_MS } from '../../primitives/worker/idle-watch.ts'
 import { addressOf } from '../../store/notifications.ts'
 import { type Sql, type SqlValue, sql } from '../../store/sql/sql.ts'
@@ -41,6 +42,8 @@ export interface StepRequest {
   readonly isSearch: boolean
   readonly isCheck: boolean
   readonly isFull: boolean
+  /** The floor for delayed messages, if there is one. */
+  readonly floorMs?: number
   /** The end of the log as far as this process has followed it, and the last known `ctid` of the head's row. */
   readonly head: { readonly offset: string; readonly place: string | null }
   readonly tail:
@@ -92,7 +95,7 @@ async function callStep(store: Store, request: StepRequest, limits: Limits): Pro
   const list = (name: Exclude<keyof ReadPosition, 'topic'>) => `{${positions.map((at) => at[name])}}`
   const rows = await store.autocommit(
     sql`select subscription, moved, is_more, is_lost, due_ms, route, era, end_offset::text, head_place, log_offset, appended_at_ms, published_at_ms, has_random_id, message_id, message_key, payload, headers, bytes
-      from ${store.table('queue_step')}(${outbox}::text, ${addressOf(store, 'messages') + sender}::text, ${store.dialect.nowMs},
+      from ${store.table('queue_step')}(${outbox}::text, ${addressOf(store, 'messages') + sender}::text, ${store.dialect.nowMs}, ${request.floorMs || null}::bigint,
         ${isSearch}::boolean, ${isCheck}::boolean, ${isFull}::boolean, ${head.offset}::text::bigint, ${head.place}::text,
         ${tail?.topic ?? null}::text, ${tail?.offset ?? null}::bigint, ${tail?.appendedAtMs ?? null}::bigint,
         ${list('groupId')}::text::bigint[], ${list('partition')}::text::integer[], ${positions.map((at) => at.topic)}::text[],
@@ -103,14 +106,20 @@ async function callStep(store: Store, request: StepRequest, limits: Limits): Pro
 }
 
 /** PostgreSQL: a condition that is true if the log has grown, or if a message is ready to move or soon due. */
-export function needsStep(store: Store, outbox: string | undefined, head: StepRequest['head']): Sql {
+export function needsStep(
+  store: Store,
+  outbox: string | undefined,
+  head: StepRequest['head'],
+  floor: DueFloor,
+): Sql {
   const { table, dialect } = store
   const hasGrown = sql`not exists (select from ${table('queue_head')} where ctid = ${head.place}::tid and next_offset = ${head.offset}::bigint)`
   if (outbox === undefined) return hasGrown
+  if (floor.maySink) return sql`true`
   const own = sql`name = ${outbox} and partition_no = p`
   return sql`${hasGrown} or exists (select from generate_series(0, 15) as p where
     (select true from ${table('outbox')} where ${own} and ${isAboveFloor(store, outbox, sql`p`)} order by sequence limit 1)
-    or (select due_at_ms from ${table('outbox_later')} where ${own} order by due_at_ms limit 1) <= ${dialect.nowMs} + ${WATCH_MS})`
+    or (select due_at_ms from ${table('outbox_later')} where ${own}${fromFloor(store, sql`due_at_ms`, floor.ms)} order by due_at_ms limit 1) <= ${dialect.nowMs} + ${WATCH_MS})`
 }
 
 const POSITION = [

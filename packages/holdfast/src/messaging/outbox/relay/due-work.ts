@@ -12,6 +12,7 @@
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { CLOCK_TOLERANCE_MS } from '../../../core/time/clock-tolerance.ts'
 import type { Activity } from '../../../primitives/worker/background.ts'
+import { DueFloor, fromFloor } from '../../../primitives/worker/due-floor.ts'
 import { replanned } from '../../../store/sql/replanned.ts'
 import { type SqlValue, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
@@ -47,6 +48,8 @@ export class DueWork {
   nextAtMs = 0
   /** The running check for due messages, if there is one. The promise never rejects. */
   running: Promise<void> | undefined
+  /** Applies to delayed messages. */
+  readonly floor: DueFloor
   readonly #context: RelayContext
   readonly #publisher: RelayPublisher
   readonly #activity: Activity
@@ -56,6 +59,7 @@ export class DueWork {
 
   constructor(context: RelayContext, publisher: RelayPublisher) {
     this.#context = context
+    this.floor = new DueFloor(context.store, 'outbox_later')
     this.#publisher = publisher
     this.#activity = context.life.activity('find delayed and parked messages')
     this.#maxWaitMs = Math.ceil(context.options.retry.maxDelayMs) + CLOCK_TOLERANCE_MS
@@ -123,12 +127,13 @@ export class DueWork {
    */
   async #readDueTimes(): Promise<readonly DueTimes[]> {
     const { store, outbox, partitions } = this.#context
-    const statement = readDueTimes(store, outbox, [...partitions.keys()])
-    const rows = await store.read<DueTimes>(statement)
+    const read = (floorMs: number) =>
+      store.read<DueTimes>(readDueTimes(store, outbox, [...partitions.keys()], floorMs))
+    const rows = await this.floor.poll(read, (found) => found.map((row) => row.delayed_ms))
     const misdated = rows.filter((row) => Number(row.parked_max_ms) > this.#maxWaitMs)
     for (const row of misdated)
       await advanceKeyQueues(store, { name: outbox, partition: Number(row.partition_no) }, this.#maxWaitMs)
-    return misdated.length === 0 ? rows : store.read<DueTimes>(statement)
+    return misdated.length === 0 ? rows : read(this.floor.ms)
   }
 
   #retry(partition: RelayPartition, dueAtMs: number): void {
@@ -150,7 +155,11 @@ export class DueWork {
     const { store, outbox, wakeup } = this.#context
     if (!partition.isOpen || partition.lastMovedId !== undefined || !this.#isDue(dueAtMs)) return
     const startedMs = this.#now()
-    const ids = await moveDue(store, { name: outbox, partition: partition.id, signal: partition.signal })
+    const ids = await moveDue(
+      store,
+      { name: outbox, partition: partition.id, signal: partition.signal },
+      this.floor.ms,
+    )
     partition.lastMovedId = ids.at(-1)
     await failpoint('outbox.relay.moved')
     partition.dirty = true
@@ -178,11 +187,11 @@ export class DueWork {
  * Moves one batch of due messages from `outbox_later` to `outbox`, earliest first. Skips rows that another
  * relay is moving. Returns the ids of the moved messages.
  */
-export function moveDue(store: Store, at: PartitionName): Promise<string[]> {
+export function moveDue(store: Store, at: PartitionName, floorMs = 0): Promise<string[]> {
   const { name, partition } = at
   const { dialect } = store
   const later = store.table('outbox_later')
-  const lock = sql`select id, message_id from ${later} where partition_no = ${partition} and name = ${name}
+  const lock = sql`select id, message_id from ${later} where partition_no = ${partition} and name = ${name}${fromFloor(store, sql`due_at_ms`, floorMs)}
     and due_at_ms <= (select ${dialect.nowMs}) order by due_at_ms, id limit ${MOVE_MAX}${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`
   return moveInTransaction(store, at, async (tx) => {
     const due = await tx.query<{ id: SqlValue; message_id: string }>(replanned(lock))

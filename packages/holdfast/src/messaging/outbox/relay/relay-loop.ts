@@ -166,6 +166,7 @@ export class RelayLoop implements LocalRelay {
       if (this.partitions.get(partition.id) === partition) this.partitions.delete(partition.id)
       wakeup.notify()
     })
+    this.#due.floor.lower()
     this.#due.requestCheck()
     wakeup.notify()
     return partition
@@ -290,7 +291,10 @@ export class RelayLoop implements LocalRelay {
     const { store, outbox, counts, partitions } = this.#context
     this.#due.beforeProbe(this.#pollInterval.pauseMs)
     counts.reads++
-    const [seen] = await store.read<OutboxProbe>(probeOutbox(store, outbox, [...partitions.keys()]))
+    const [seen] = await this.#due.floor.poll(
+      (floorMs) => store.read<OutboxProbe>(probeOutbox(store, outbox, [...partitions.keys()], floorMs)),
+      (found) => found.map((row) => row.delayed_ms),
+    )
     this.#due.afterProbe(seen)
     counts.emptyReads++
     return Number(seen?.ready) === 1

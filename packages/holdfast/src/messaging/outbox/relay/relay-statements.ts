@@ -8,6 +8,7 @@
  * - `deleteMessages` deletes published messages.
  */
 
+import { fromFloor } from '../../../primitives/worker/due-floor.ts'
 import type { Dialect, InsertColumn } from '../../../store/sql/dialect.ts'
 import { replanned } from '../../../store/sql/replanned.ts'
 import { type Sql, type SqlValue, sql } from '../../../store/sql/sql.ts'
@@ -173,11 +174,16 @@ export interface DueTimes {
 }
 
 /** Returns one row of `DueTimes` per partition, with three index searches each. */
-export function readDueTimes(store: Store, name: string, partitions: readonly number[]): Sql {
-  const first = (table: string, order = sql`asc`): Sql =>
-    sql`(select due_at_ms from ${store.table(table)} where partition_no = served.id and name = ${name} order by due_at_ms ${order} limit 1) - ${store.dialect.nowMs}`
+export function readDueTimes(
+  store: Store,
+  name: string,
+  partitions: readonly number[],
+  floorMs: number,
+): Sql {
+  const first = (table: string, order = sql`asc`, fromMs = 0): Sql =>
+    sql`(select due_at_ms from ${store.table(table)} where partition_no = served.id and name = ${name}${fromFloor(store, sql`due_at_ms`, fromMs)} order by due_at_ms ${order} limit 1) - ${store.dialect.nowMs}`
   return replanned(
-    sql`select served.id as partition_no, ${first('outbox_later')} as delayed_ms, ${first('outbox_key_queue')} as parked_ms,
+    sql`select served.id as partition_no, ${first('outbox_later', sql`asc`, floorMs)} as delayed_ms, ${first('outbox_key_queue')} as parked_ms,
       ${first('outbox_key_queue', sql`desc`)} as parked_max_ms from ${served(store, partitions)}`,
   )
 }
@@ -189,11 +195,11 @@ export interface OutboxProbe extends Omit<DueTimes, 'partition_no'> {
 }
 
 /** Checks for ready, delayed and parked messages in one statement. An idle relay polls with it. */
-export function probeOutbox(store: Store, name: string, partitions: readonly number[]): Sql {
+export function probeOutbox(store: Store, name: string, partitions: readonly number[], floorMs: number): Sql {
   const any = readReady(store, { name, partitions, limit: 1, except: [] })
   return replanned(
     sql`select case when exists (${any}) then 1 else 0 end as ready, min(delayed_ms) as delayed_ms, min(parked_ms) as parked_ms,
-      max(parked_max_ms) as parked_max_ms from (${readDueTimes(store, name, partitions)}) as due`,
+      max(parked_max_ms) as parked_max_ms from (${readDueTimes(store, name, partitions, floorMs)}) as due`,
   )
 }
 

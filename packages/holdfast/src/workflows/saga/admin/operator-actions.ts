@@ -11,6 +11,7 @@ import { type Found, findSagaRow, insertCopy, restart } from '../journal/copy-sa
 import { type JournalTree, planRetry } from '../journal/retry-plan.ts'
 import { type CallRow, NOT_REACHED, newIncarnation, type SagaRow, STAGE } from '../journal/rows.ts'
 import { encodeSagaResult } from '../journal/value.ts'
+import { setWoken } from '../journal/wake-runners.ts'
 
 /** Resumes a stuck saga and resets the attempt counts of its calls, or runs a failed saga again. */
 export function retrySaga(store: Store, id: string): Promise<void> {
@@ -191,7 +192,7 @@ async function resume(tx: BegunTransaction, { id, incarnation }: Found): Promise
     sql`update ${table('saga_call')} set attempts = 0, failures = 0, due_at_ms = null where incarnation = ${incarnation} and attempts > 0`,
   )
   await tx.execute(
-    sql`update ${table('saga')} set events = 1, reason = null, crashes = 0, state = case when exists (select 1 from
+    sql`update ${table('saga')} set ${await setWoken(tx)}, reason = null, crashes = 0, state = case when exists (select 1 from
       ${table('saga_call')} where incarnation = ${incarnation} and kind = 'compensate') then 'compensating' else 'running' end where id = ${id}`,
   )
 }

@@ -1,4 +1,5 @@
 /** Compensates a child saga for its parent. */
+
 import { decodeResult } from '../../../core/validation/codec.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../../store/store.ts'
@@ -9,6 +10,7 @@ import type { SagaRun } from '../execution/saga-run.ts'
 import { insertDecision } from '../journal/call-statements.ts'
 import type { CallRow, SagaEnd } from '../journal/rows.ts'
 import { requestCancel } from '../journal/signals.ts'
+import { setWoken } from '../journal/wake-runners.ts'
 import { wakeRunners } from '../local-runners.ts'
 
 export interface Child {
@@ -71,7 +73,7 @@ async function readChild(store: Store, { id, incarnation }: Child) {
 async function reopen(tx: Transaction, { id, incarnation }: Child): Promise<void> {
   const error = { name: 'Parent', message: 'its parent has compensated it' }
   const changed = await tx.execute(
-    sql`update ${tx.store.table('saga')} set state = 'compensating', ended_at_ms = null, output = null, events = 1, cancel = 1,
+    sql`update ${tx.store.table('saga')} set state = 'compensating', ended_at_ms = null, output = null, ${await setWoken(tx)}, cancel = 1,
       reason = ${error.message} where id = ${id} and incarnation = ${incarnation} and state = 'completed'`,
   )
   const cause: CompensationCause = { kind: 'cancelled', error: { ...error, headline: error.message } }

@@ -16,6 +16,7 @@ const INTERRUPTED_OFTEN = 'interruptions >= 3'
  * - `events`: 1 if an event has woken the parked saga. A signal does not wake a saga that has not `begun`.
  * - `cancel`: 1 if that event was a cancellation, or the saga has timed out. Both bypass limits.
  * - `held_epoch`: the lease epoch of the runner that has the saga in memory, or null.
+ * - `held_at_ms`: when a runner last loaded the saga. It lets the count for limits skip dead rows.
  * - `context`: the value that the application's `context.capture` returned at the start, as JSON.
  * - `is_erased`: 1 if the data of the saga or of a descendant was erased, so that it cannot be replayed.
  * - `kept_ms`: how long the cleanup has extended `retention_ms`, because an ancestor had not ended.
@@ -73,6 +74,7 @@ export const sagaTables: Ddl = ({ table, index, nameOf }, { dialect, bigint, clu
   mismatched_at_ms ${bigint},
   due_at_ms ${bigint},
   held_epoch ${bigint},
+  held_at_ms ${bigint},
   ended_at_ms ${bigint},
   state text not null,
   output text,
@@ -99,7 +101,7 @@ export const sagaTables: Ddl = ({ table, index, nameOf }, { dialect, bigint, clu
     else '/runner' end) stored
 )${dialect === 'postgres' ? updated : ''}`,
   `create index ${index('saga_poll')} on ${table('saga')} (partition_name, poll_at_ms) where poll_at_ms is not null and urgency >= 0`,
-  `create index ${index('saga_flow_key')} on ${table('saga')} (name, flow_key) where flow_key is not null and held_epoch is not null`,
+  `create index ${index('saga_flow_key')} on ${table('saga')} (name, held_at_ms, flow_key) where flow_key is not null and held_epoch is not null`,
   `create index ${index('saga_urgency')} on ${table('saga')} (partition_name, urgency, poll_at_ms) where poll_at_ms is not null`,
   `create index ${index('saga_limited')} on ${table('saga')} (name, urgency, flow_key, poll_at_ms) where poll_at_ms is not null and flow_key is not null`,
   `create unique index ${index('saga_debounce')} on ${table('saga')} (name, debounce_key, nullif(begun, 1)) where debounce_key is not null and ended_at_ms is null`,

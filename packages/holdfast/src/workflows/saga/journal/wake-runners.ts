@@ -1,6 +1,9 @@
 /** Tells the runner of a partition that it has work. A notice about sagas lists such partitions. */
+
+import { IS_SNAPSHOT_OLD } from '../../../primitives/worker/due-floor.ts'
 import { Announcer, type Listening, listen } from '../../../store/notifications.ts'
-import type { Store } from '../../../store/store.ts'
+import { type Sql, sql } from '../../../store/sql/sql.ts'
+import type { Store, Transaction } from '../../../store/store.ts'
 
 /** Wakes a runner if it holds a partition that matches, and returns true in that case. */
 type Waker = (matches: (partition: string) => boolean) => boolean
@@ -11,6 +14,15 @@ function stateOf(store: Store) {
   const state = states.get(store) ?? { wakers: new Set<Waker>(), announcer: new Announcer(store, 'sagas') }
   states.set(store, state)
   return state
+}
+
+/** The assignments that set a due saga's `events`. Under an old snapshot, they put it above its runner's floor instead. */
+export async function setWoken(tx: Transaction, events = sql`1`): Promise<Sql> {
+  const { store } = tx
+  const isOld =
+    store.dialect.name === 'postgres' &&
+    (await tx.query(sql`select 1 as found where ${IS_SNAPSHOT_OLD}`)).length > 0
+  return isOld ? sql`events = 0, due_at_ms = ${store.dialect.nowMs}` : sql`events = ${events}`
 }
 
 /** Call it after the commit. Sends a notification only if no runner of this process holds the partition. */

@@ -5,17 +5,17 @@
  *
  * @see https://wiki.postgresql.org/wiki/Loose_indexscan
  */
+import { FLOOR_MARGIN_MS, fromFloor } from '../../../primitives/worker/due-floor.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../../store/store.ts'
 import type { AnySaga } from '../definition.ts'
 import { isFirstOfKey } from '../journal/debounce.ts'
-import { dueFrom } from './due-floor.ts'
 import { stoppingPartitions } from './pass-on.ts'
 import { begunInWindow } from './rates.ts'
 import { type Candidate, freeSlots, type Usage } from './schedule.ts'
 
 export interface Search {
-  /** See due-floor.ts. It applies only to the runner's own partitions. */
+  /** See due-floor.ts. */
   readonly floorMs?: number | undefined
   /** The number of sagas that the runner can load. */
   readonly room: number
@@ -41,13 +41,13 @@ export function readHeads(
     partitions.map((name) => [name]),
   )
   const below = (urgency: Sql) =>
-    sql`(select urgency from ${table('saga')} where partition_name = g.part and urgency < ${urgency} and poll_at_ms is not null${dueFrom(search.floorMs)}
+    sql`(select urgency from ${table('saga')} where partition_name = g.part and urgency < ${urgency} and poll_at_ms is not null${fromFloor(tx.store, sql`poll_at_ms`, search.floorMs)}
       order by urgency desc limit 1)`
   const lanes = sql`lanes as (select g.part, ${below(sql`100000`)} as urgency from ${given}
     union all select g.part, ${below(sql`g.urgency`)} from lanes as g where g.urgency is not null)`
   // A stopping runner loads nothing, so no slot must stay free for its sagas.
   const isOpen = limited ? sql` and lane.part not in ${stoppingPartitions(tx.store, limited.name)}` : sql``
-  const inLane = sql`partition_name = lane.part and urgency = lane.urgency${isOpen}${dueFrom(search.floorMs)}`
+  const inLane = sql`partition_name = lane.part and urgency = lane.urgency${isOpen}`
   const heads = headsOf(tx.store, sql`lanes`, inLane, search)
   return read(
     tx,
@@ -64,7 +64,7 @@ export function readHeadsOfKeys(
 ): Promise<Candidate[]> {
   const { store } = tx
   const { concurrencyPerKey = Infinity, rate, held } = usage
-  const waiting = sql`${store.table('saga')} where name = ${saga.name} and poll_at_ms is not null and flow_key is not null`
+  const waiting = sql`${store.table('saga')} where name = ${saga.name} and poll_at_ms is not null and flow_key is not null${fromFloor(store, sql`poll_at_ms`, search.floorMs)}`
   const below = (urgency: Sql) =>
     sql`(select urgency from ${waiting} and urgency < ${urgency} order by urgency desc limit 1)`
   const key = (after: Sql) =>
@@ -91,13 +91,13 @@ function headsOf(
   store: Store,
   lanes: Sql,
   inLane: Sql,
-  { room, crashesRefused, hasDebounce, locked }: Search,
+  { room, crashesRefused, hasDebounce, locked, floorMs }: Search,
 ): Sql {
   const { dialect, table } = store
   const isFirst = hasDebounce ? sql` and ${isFirstOfKey(store)}` : sql``
   const isUnlocked = locked.length > 0 ? sql` and not (${dialect.isOneOf(sql`s.id`, 'text', locked)})` : sql``
   // The subquery hides the limit. If the planner expected fewer rows than that, it would sort the whole lane.
-  const first = sql`from ${table('saga')} as s where ${inLane} and poll_at_ms <= (select ${dialect.nowMs}) and crashes < ${crashesRefused}${isFirst}${isUnlocked}
+  const first = sql`from ${table('saga')} as s where ${inLane}${fromFloor(store, sql`poll_at_ms`, floorMs)} and poll_at_ms <= (select ${dialect.nowMs}) and crashes < ${crashesRefused}${isFirst}${isUnlocked}
     order by poll_at_ms limit (select cast(${room} as integer))`
   return dialect.lateral
     ? sql`${lanes} as lane cross join lateral (select * ${first}) as s`
@@ -135,11 +135,26 @@ async function read(tx: Transaction, statement: Sql): Promise<Candidate[]> {
   }))
 }
 
-/** Counts the sagas of a definition that are in the memory of any runner. */
-export async function readUsage(tx: Transaction, { name, options }: AnySaga): Promise<Usage> {
-  const rows = await tx.query<{ flow_key: string; n: unknown }>(
-    sql`select flow_key, count(*) as n from ${tx.store.table('saga')}
-      where name = ${name} and flow_key is not null and held_epoch is not null group by flow_key`,
+/**
+ * Counts the sagas of a definition that are in the memory of any runner. `floors` remembers the earliest
+ * `held_at_ms` that the next count must read. The caller has locked the limits, so no earlier time can commit later.
+ */
+export async function readUsage(
+  tx: Transaction,
+  { name, options }: AnySaga,
+  floors?: Map<string, number>,
+): Promise<Usage> {
+  const { table, dialect } = tx.store
+  const floorMs = floors?.get(name)
+  const isRecent = floorMs
+    ? sql` and held_at_ms >= (select case when ${dialect.nowMs} >= ${floorMs + FLOOR_MARGIN_MS} then ${floorMs}::bigint else 0 end)`
+    : sql``
+  const rows = await tx.query<{ flow_key: string; n: unknown; first_ms: unknown }>(
+    sql`select flow_key, count(*) as n, min(coalesce(held_at_ms, 0)) as first_ms from ${table('saga')}
+      where name = ${name} and flow_key is not null and held_epoch is not null${isRecent} group by flow_key
+      union all select '', 0, ${dialect.nowMs}`,
   )
-  return { ...options, held: new Map(rows.map(({ flow_key, n }) => [flow_key, Number(n)])) }
+  floors?.set(name, Math.max(0, Math.min(...rows.map((row) => Number(row.first_ms))) - FLOOR_MARGIN_MS))
+  const held = rows.filter(({ n }) => Number(n) > 0)
+  return { ...options, held: new Map(held.map(({ flow_key, n }) => [flow_key, Number(n)])) }
 }

@@ -24,6 +24,8 @@ interface ClaimOptions extends Omit<Capacity, 'partitions'> {
   /** The leases of the partitions that have due sagas. */
   readonly held: readonly HeldLease[]
   readonly floorMs?: number
+  /** See `readUsage`. */
+  readonly usageFloors?: Map<string, number> | undefined
   readonly known: ReadonlyMap<string, AnySaga>
 }
 
@@ -73,11 +75,11 @@ async function pick(
   options: ClaimOptions,
   locked: readonly string[],
 ): Promise<readonly Candidate[]> {
-  const { held, known, suspects } = options
+  const { held, known, suspects, floorMs } = options
   const room = Math.max(1, options.shares.free) // the run of a schedule needs no free slot
   const capacity = { ...options, partitions: new Set(held.map(({ name }) => name)) }
   const hasDebounce = [...known.values()].some((saga) => saga.options.debounce !== undefined)
-  const search = { room, crashesRefused: crashesRefused(suspects), hasDebounce, locked }
+  const search = { room, crashesRefused: crashesRefused(suspects), hasDebounce, locked, floorMs }
   const definitionOf = (partition: string) => known.get(sagaOfPartition(partition)) as AnySaga
   const unlimited = [...capacity.partitions].filter((partition) => !definitionOf(partition).isLimited)
   const limited = [...new Set([...capacity.partitions].map(definitionOf))].filter((saga) => saga.isLimited)
@@ -85,11 +87,11 @@ async function pick(
   const add = (found: readonly Candidate[]): void => {
     for (const saga of found) candidates.set(saga.id, saga)
   }
-  if (unlimited.length > 0) add(await readHeads(tx, unlimited, { ...search, floorMs: options.floorMs }))
+  if (unlimited.length > 0) add(await readHeads(tx, unlimited, search))
   await lockLimits(tx, limited)
   const usages = new Map<string, Usage>()
   for (const saga of limited) {
-    const usage = await readUsage(tx, saga)
+    const usage = await readUsage(tx, saga, options.usageFloors)
     usages.set(saga.name, usage)
     // Read the heads even if no slot is free, because cancelled sagas need none.
     const head = { ...search, room: Math.max(1, Math.min(room, freeSlots(usage))) }
@@ -133,7 +135,7 @@ async function markHeld(
   const limited = [...known.values()].filter((saga) => saga.isLimited).map(({ name }) => name)
   // A deploy may have added or removed the limits since the start.
   const rows = await tx.query<StoredSaga>(
-    sql`update ${table('saga')} as s set begun = 1, events = 0,
+    sql`update ${table('saga')} as s set begun = 1, events = 0, held_at_ms = ${dialect.nowMs},
         held_epoch = (select epoch from ${table('lease')} as l where l.scope = 'saga/' || s.name and l.name = s.partition_name),
         flow_key = case when ${dialect.isOneOf(sql`s.name`, 'text', limited)} then coalesce(flow_key, '') end
       where id in (select id from ${table('saga')} where ${dialect.isOneOf(sql`id`, 'text', ids)} and poll_at_ms + 0 <= ${dialect.nowMs}

@@ -1,10 +1,11 @@
 /** The statements with which a runner polls its partitions and collects their events. */
+
 import type { HeldLease } from '../../../primitives/lease/held-lease.ts'
+import { fromFloor } from '../../../primitives/worker/due-floor.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import { ownedNames } from '../journal/owned-leases.ts'
 import { CANCEL, type Signal, type SignalRow, selectSignals, toSignal } from '../journal/signals.ts'
-import { dueFrom, HAS_OLD_SNAPSHOT, sentFrom } from './due-floor.ts'
 
 export interface PollResult {
   /** The partitions that have due sagas. */
@@ -16,19 +17,18 @@ export interface PollResult {
   readonly idleMs: number
   /** The time of the first waiting saga or unread event, or Infinity. */
   readonly earliestMs: number
-  /** Only a sweep looks for one. */
-  readonly hasOldSnapshot: boolean
 }
 
 /** A table expression with the first waiting saga and unread event of each partition. It takes two index lookups each. */
-export function firstWork({ dialect, table }: Store, partitions: readonly string[], floorMs: number): Sql {
+export function firstWork(store: Store, partitions: readonly string[], floorMs: number): Sql {
+  const { dialect, table } = store
   const given = dialect.rowsAs(
     'g',
     [{ name: 'part', type: 'text' }],
     partitions.map((name) => [name]),
   )
   return sql`(select g.part,
-      (select poll_at_ms from ${table('saga')} where partition_name = g.part and poll_at_ms is not null and urgency >= 0${dueFrom(floorMs)} order by poll_at_ms limit 1) as due_at_ms,
+      (select poll_at_ms from ${table('saga')} where partition_name = g.part and poll_at_ms is not null and urgency >= 0${fromFloor(store, sql`poll_at_ms`, floorMs)} order by poll_at_ms limit 1) as due_at_ms,
       (select number from ${table('saga_signal')} where unread_in between g.part and g.part${sentFrom(floorMs)} order by unread_in, number limit 1) as unread
     from ${given} limit ${partitions.length}) as found`
 }
@@ -38,11 +38,10 @@ export async function pollPartitions(
   store: Store,
   partitions: readonly string[],
   floorMs = 0,
-  isSweep = false,
 ): Promise<PollResult> {
   const { dialect } = store
   const rows = await store.read<{ part: string | null; due_at_ms: unknown; unread: unknown }>(
-    sql`select null as part, ${dialect.nowMs} as due_at_ms, ${isSweep && dialect.name === 'postgres' ? HAS_OLD_SNAPSHOT : sql`null`} as unread union all
+    sql`select null as part, ${dialect.nowMs} as due_at_ms, null as unread union all
       select * from ${firstWork(store, partitions, floorMs)} where due_at_ms is not null or unread is not null`,
   )
   const nowMs = Number(rows.find(({ part }) => part === null)?.due_at_ms)
@@ -57,13 +56,17 @@ export async function pollPartitions(
         row.part === null ? [] : [Number(row.due_at_ms ?? Infinity), Number(row.unread ?? Infinity) / 1_000],
       ),
     ),
-    hasOldSnapshot: rows.some(({ part, unread }) => part === null && unread !== null),
     idleMs: Math.min(
       ...rows
         .filter(({ part }) => part !== null)
         .map((row) => (row.unread === null ? Number(row.due_at_ms) - nowMs : 0)),
     ),
   }
+}
+
+/** The number of an event is at least its time in microseconds. */
+function sentFrom(floorMs: number): Sql {
+  return floorMs ? sql` and number >= ${floorMs * 1_000}` : sql``
 }
 
 export const EVENTS_MAX = 200
@@ -98,6 +101,7 @@ export function markRead(
   store: Store,
   held: readonly HeldLease[],
   { delivered, others }: { readonly delivered: readonly Signal[]; readonly others: readonly Signal[] },
+  hasFloor = false,
 ): Promise<number> {
   const { dialect, table } = store
   const all = [...delivered, ...others]
@@ -126,10 +130,15 @@ export function markRead(
     others.filter(({ name }) => name === CANCEL),
     'incarnation',
   )
+  const isWoken = sql`begun = 1 or ${isCancelled}`
+  // `events` would put the saga at the beginning of the index, below the floor.
+  const wake = hasFloor
+    ? sql`due_at_ms = case when ${isWoken} then least(due_at_ms, ${dialect.nowMs}) else due_at_ms end`
+    : sql`events = case when ${isWoken} then 1 else events end`
   return store.transaction(
     async (tx) => {
       const woken = await tx.query<{ incarnation: unknown }>(
-        sql`update ${table('saga')} set events = case when begun = 1 or ${isCancelled} then 1 else events end,
+        sql`update ${table('saga')} set ${wake},
             cancel = case when ${isCancelled} then 1 else cancel end
           where id in (select id from ${table('saga')} where ${among('id', others, 'sagaId')} and coalesce(held_epoch, ended_at_ms) is null
             and partition_name || '' in ${ownedNames(store, held)}${dialect.forUpdate({ skipLocked: dialect.skipLocked })})

@@ -1,6 +1,7 @@
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { CLOCK_TOLERANCE_MS } from '../../../core/time/clock-tolerance.ts'
 import type { HeldLease } from '../../../primitives/lease/held-lease.ts'
+import { DueFloor } from '../../../primitives/worker/due-floor.ts'
 import { WATCH_MS } from '../../../primitives/worker/idle-watch.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
@@ -8,10 +9,9 @@ import { isNotApplied } from '../attempts/retry-policy.ts'
 import type { AnySaga } from '../definition.ts'
 import type { SagaRun } from '../execution/saga-run.ts'
 import type { Guard } from '../journal/journal-statements.ts'
-import { sagaOfPartition } from '../journal/rows.ts'
+import { partitionsOf, sagaOfPartition } from '../journal/rows.ts'
 import type { Signal } from '../journal/signals.ts'
 import { type ClaimedSaga, claim } from './claim.ts'
-import { DueFloor } from './due-floor.ts'
 import { EVENTS_MAX, firstWork, markRead, type PollResult, pollPartitions, readEvents } from './events.ts'
 import { markOverdue } from './overdue.ts'
 import { guardOf, type Partitions } from './partitions.ts'
@@ -40,7 +40,8 @@ const OVERDUE_MS = 1_000
 export class SagaLoader {
   /** From the latest poll. See `PollResult`. */
   idleMs = 0
-  readonly floor = new DueFloor()
+  readonly floor: DueFloor
+  readonly #usageFloors = new Map<string, number>()
   readonly #parts: LoaderOptions
   /** The store's clock minus the monotonic clock of this process. Undefined before the first poll. */
   #offsetMs: number | undefined
@@ -51,6 +52,7 @@ export class SagaLoader {
 
   constructor(parts: LoaderOptions) {
     this.#parts = parts
+    this.floor = new DueFloor(parts.store, 'saga', 'saga_signal')
   }
 
   get isReady(): boolean {
@@ -73,7 +75,7 @@ export class SagaLoader {
     const { store, partitions } = this.#parts
     const { nowMs } = store.dialect
     const names = partitions.open().map(({ name }) => name)
-    if (names.length > 0 && this.#sweepAtMs === 0) return sql`true`
+    if (this.floor.maySink || (names.length > 0 && this.#sweepAtMs === 0)) return sql`true`
     return sql`abs(${nowMs} - ${this.nowMs()}) > ${CLOCK_TOLERANCE_MS} or exists (select 1 from ${firstWork(store, names, this.floor.ms)}
       where due_at_ms <= ${nowMs} + ${WATCH_MS} or unread is not null)`
   }
@@ -83,11 +85,11 @@ export class SagaLoader {
     const { store, partitions, runs, scheduled } = this.#parts
     const held = partitions.open()
     const names = held.map((lease) => lease.name)
-    const isSweep = names.length > 0 && store.clock.monotonic() >= this.#sweepAtMs
-    const { due, unread } = await this.#pollPartitions(names, isSweep)
+    const { due, unread } = await this.#pollPartitions(names)
     if (names.length === 0) return false
     const { clock } = store
-    if (clock.monotonic() >= this.#sweepAtMs) {
+    // A sweep passes dead rows, so a routine one waits for a poll without a floor.
+    if (this.#sweepAtMs === 0 || (this.floor.ms === 0 && clock.monotonic() >= this.#sweepAtMs)) {
       this.#sweepAtMs = clock.monotonic() + SWEEP_MS
       await this.#sweep(held).finally(() => this.floor.lower())
       return true
@@ -120,19 +122,31 @@ export class SagaLoader {
       await markOverdue(
         store,
         limited.map(({ name }) => name),
+        this.floor.ms,
       )
   }
 
-  async #pollPartitions(names: readonly string[], isSweep: boolean): Promise<PollResult> {
-    const { store } = this.#parts
-    const askedAtMs = store.clock.monotonic()
-    const found = await this.floor.poll((floorMs) => pollPartitions(store, names, floorMs, isSweep))
-    if (isSweep) this.floor.hasOldSnapshot = found.hasOldSnapshot
+  async #pollPartitions(names: readonly string[]): Promise<PollResult> {
+    const { store, known } = this.#parts
+    let askedAtMs = 0
+    const read = (floorMs: number): Promise<PollResult> => {
+      // Sagas with limits compete with those of other runners, so the floor must stay below these too.
+      const rivals = this.floor.isActive ? [...known.values()].filter(({ isLimited }) => isLimited) : []
+      askedAtMs = store.clock.monotonic()
+      return pollPartitions(
+        store,
+        [...new Set([...names, ...rivals.flatMap(({ name }) => partitionsOf(name))])],
+        floorMs,
+      )
+    }
+    const found = await this.floor.poll(read, ({ earliestMs, nowMs }) => [earliestMs - nowMs])
+    if (this.floor.ms === 0) this.#usageFloors.clear()
     const offsetMs = Math.round(found.nowMs - (askedAtMs + store.clock.monotonic()) / 2)
     this.#wasClockSetBack ||= offsetMs < (this.#offsetMs ?? offsetMs) - CLOCK_TOLERANCE_MS
     this.#offsetMs = offsetMs
     this.idleMs = found.idleMs
-    return found
+    const isOwn = (name: string): boolean => names.includes(name)
+    return { ...found, due: found.due.filter(isOwn), unread: found.unread.filter(isOwn) }
   }
 
   /**
@@ -165,8 +179,7 @@ export class SagaLoader {
     }
     for (const [run, signals] of byRun) run.receive(signals)
     const delivered = [...byRun.values()].flat()
-    if (others.length > 0) this.floor.lower()
-    const marked = await markRead(store, held, { delivered, others })
+    const marked = await markRead(store, held, { delivered, others }, this.floor.isActive)
     if (marked < events.length) {
       const numbers = events.map(({ number }) => number)
       await forwardEvents(store, store.dialect.isOneOf(sql`number`, 'bigint', numbers))
@@ -182,6 +195,7 @@ export class SagaLoader {
         held: partitions.open().filter(({ name }) => due.includes(name)),
         known,
         floorMs: this.floor.ms,
+        usageFloors: this.floor.isActive ? this.#usageFloors : undefined,
         shares: runs.shares.copy(),
         suspects: this.#suspects.filter((run) => !run.idle).map(({ row }) => row.crashes),
         isLeaving: (id) => runs.has(id),

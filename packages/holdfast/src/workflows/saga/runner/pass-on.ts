@@ -13,7 +13,7 @@ import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import { ownedNames } from '../journal/owned-leases.ts'
 import { isSpare, scopeOf } from '../journal/rows.ts'
-import { wakeRunner } from '../journal/wake-runners.ts'
+import { setWoken, wakeRunner } from '../journal/wake-runners.ts'
 
 const BATCH = 1_000
 
@@ -27,8 +27,13 @@ export async function passOn(
   const targets = await readTargets(store, lease)
   if (targets.length === 0) return undefined
   const cases = targets.map((name, i) => sql`when ${sql.raw(String(i))} then ${name}`)
+  const woken = await store.transaction((tx) => setWoken(tx, sql`events`), {
+    readOnly: true,
+    urgent: true,
+    signal,
+  })
   const moved = await store.autocommitExecute(
-    sql`update ${table('saga')} set partition_name = case incarnation % ${sql.raw(String(targets.length))} ${sql.join(cases, ' ')} end
+    sql`update ${table('saga')} set ${woken}, partition_name = case incarnation % ${sql.raw(String(targets.length))} ${sql.join(cases, ' ')} end
       where id in (select id from ${table('saga')} as s
         where partition_name = ${lease.name} and poll_at_ms <= (select ${dialect.nowMs}) and urgency >= 0 and exists ${ownedNames(store, [lease])}
           and (select 1 from ${table('saga_call')} as c where c.incarnation = s.incarnation limit 1) is null

@@ -178,7 +178,7 @@ begin
   end if;
   return last_drawn = all(new.floors);
 end $holdfast$;
-create function "holdfast_queue_step" (outbox_name text, sender text, now_ms bigint, is_search boolean, is_check boolean, is_full boolean, known_offset bigint, known_place text, tail_topic text, tail_offset bigint, tail_at_ms bigint, groups bigint[], parts integer[], topics text[], afters bigint[], limits integer[], helds integer[], wanted boolean[])
+create function "holdfast_queue_step" (outbox_name text, sender text, now_ms bigint, due_floor bigint, is_search boolean, is_check boolean, is_full boolean, known_offset bigint, known_place text, tail_topic text, tail_offset bigint, tail_at_ms bigint, groups bigint[], parts integer[], topics text[], afters bigint[], limits integer[], helds integer[], wanted boolean[])
 returns table (subscription integer, moved integer, is_more boolean, is_lost boolean, due_ms bigint, route text, era text, end_offset bigint, head_place text, log_offset bigint, appended_at_ms bigint, published_at_ms bigint, has_random_id smallint, message_id text, message_key text, payload text, headers text, bytes integer)
 language plpgsql set enable_seqscan = off set enable_bitmapscan = off set plan_cache_mode = force_generic_plan set jit = off as $holdfast$
 #variable_conflict use_column
@@ -236,7 +236,8 @@ begin
   head_place := head_at;
   if is_check and outbox_name is not null then
     select min(due_at_ms) - now_ms into due_ms from generate_series(0, 15) as p, lateral (
-      select due_at_ms from "holdfast_outbox_later" where partition_no = p and name = outbox_name order by due_at_ms limit 1) as first_due;
+      select due_at_ms from "holdfast_outbox_later" where partition_no = p and name = outbox_name
+        and due_at_ms between coalesce(due_floor, -9223372036854775807) and case when due_floor is null then 9223372036854775807 else now_ms + 30000 end order by due_at_ms limit 1) as first_due;
   end if;
   is_lost := tail_topic is not null and coalesce(
     (select appended_at_ms <> tail_at_ms from "holdfast_queue_message" where topic = tail_topic and log_offset = tail_offset),
@@ -324,6 +325,7 @@ create table "holdfast_saga" (
   mismatched_at_ms bigint,
   due_at_ms bigint,
   held_epoch bigint,
+  held_at_ms bigint,
   ended_at_ms bigint,
   state text not null,
   output text,
@@ -350,7 +352,7 @@ create table "holdfast_saga" (
     else '/runner' end) stored
 ) with (fillfactor = 50);
 create index "holdfast_saga_poll" on "holdfast_saga" (partition_name, poll_at_ms) where poll_at_ms is not null and urgency >= 0;
-create index "holdfast_saga_flow_key" on "holdfast_saga" (name, flow_key) where flow_key is not null and held_epoch is not null;
+create index "holdfast_saga_flow_key" on "holdfast_saga" (name, held_at_ms, flow_key) where flow_key is not null and held_epoch is not null;
 create index "holdfast_saga_urgency" on "holdfast_saga" (partition_name, urgency, poll_at_ms) where poll_at_ms is not null;
 create index "holdfast_saga_limited" on "holdfast_saga" (name, urgency, flow_key, poll_at_ms) where poll_at_ms is not null and flow_key is not null;
 create unique index "holdfast_saga_debounce" on "holdfast_saga" (name, debounce_key, nullif(begun, 1)) where debounce_key is not null and ended_at_ms is null;

@@ -181,6 +181,7 @@ create table if not exists "holdfast_saga" (
   mismatched_at_ms integer,
   due_at_ms integer,
   held_epoch integer,
+  held_at_ms integer,
   ended_at_ms integer,
   state text not null,
   output text,
@@ -209,7 +210,7 @@ create table if not exists "holdfast_saga" (
 --> statement-breakpoint
 create index if not exists "holdfast_saga_poll" on "holdfast_saga" (partition_name, poll_at_ms) where poll_at_ms is not null and urgency >= 0;
 --> statement-breakpoint
-create index if not exists "holdfast_saga_flow_key" on "holdfast_saga" (name, flow_key) where flow_key is not null and held_epoch is not null;
+create index if not exists "holdfast_saga_flow_key" on "holdfast_saga" (name, held_at_ms, flow_key) where flow_key is not null and held_epoch is not null;
 --> statement-breakpoint
 create index if not exists "holdfast_saga_urgency" on "holdfast_saga" (partition_name, urgency, poll_at_ms) where poll_at_ms is not null;
 --> statement-breakpoint

@@ -1,0 +1,149 @@
+/**
+ * Under an old snapshot, an index of due times begins with dead rows. Polls then start at a floor: the earliest work
+ * that the previous poll has seen, and at the latest shortly before that poll.
+ *
+ * A writer locks the table before it reads the clock. So when a transaction that held the lock has ended, the floor
+ * returns to the time before it was first seen, and a late commit is found. After an error, a failover or a jump
+ * back of the clock, the floor returns to the beginning.
+ *
+ * Only a read from the beginning finds a time that was set back by hand. The pauses between such reads double, so
+ * that their cost per dead row stays the same.
+ */
+import { engineOf } from '../../store/orm/engine-of.ts'
+import { compileSql, type Sql, sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
+
+const SNAPSHOT_CHECK_MS = 5_000
+const WRITERS_CHECK_MS = 500
+const FULL_READ_MS = { first: 5_000, max: 600_000 }
+/** Covers jumps of the clock that are too small to notice. */
+export const FLOOR_MARGIN_MS = 1_000
+
+/** PostgreSQL: true if a session has kept its snapshot while many transactions have passed. */
+export const IS_SNAPSHOT_OLD = sql`exists (select from pg_stat_activity where coalesce(datname = current_database(), true)
+    and greatest(age(backend_xmin), age(backend_xid)) >= 10000)`
+
+const snapshots = new WeakMap<object, { isOld: boolean; atMs: number }>()
+
+/** Returns the latest answer for the store's pool, and asks again in the background if that is due. */
+export function hasOldSnapshot(store: Store): boolean {
+  const { pool } = engineOf(store)
+  if (pool === undefined || store.dialect.name !== 'postgres') return false
+  const nowMs = store.clock.monotonic()
+  const known = snapshots.get(pool) ?? { isOld: false, atMs: nowMs }
+  snapshots.set(pool, known)
+  if (nowMs - known.atMs < SNAPSHOT_CHECK_MS) return known.isOld
+  known.atMs = nowMs
+  void store
+    .read(sql`select 1 as found where ${IS_SNAPSHOT_OLD}`)
+    .catch(() => []) // the polls report an outage
+    .then((rows) => {
+      known.isOld = rows.length > 0
+    })
+  return known.isOld
+}
+
+/** Cancelled timers leave dead rows in the future, so a poll with a floor looks only this far ahead. */
+export const AHEAD_MS = 30_000
+
+/** Continues a condition, so that it skips the dead rows of `column`. A floor of 0 means none. */
+export function fromFloor({ dialect }: Store, column: Sql, floorMs: number | undefined): Sql {
+  return floorMs ? sql` and ${column} between ${floorMs} and (select ${dialect.nowMs} + ${AHEAD_MS})` : sql``
+}
+
+interface WritersCheck {
+  /** The time of the check on the store's clock, and that of its answer on the monotonic clock. */
+  readonly nowMs: number
+  readonly answeredAtMs: number
+  readonly serverRun: unknown
+  /** The open transactions that may have written, each with a time before its first write. */
+  readonly writers: ReadonlyMap<string, number>
+}
+
+export class DueFloor {
+  /** The floor of the current poll and of the work that follows it, on the store's clock. 0 means none. */
+  ms = 0
+  readonly #store: Store
+  readonly #tables: readonly string[]
+  #nextMs = 0
+  #isPolling = false
+  #checked: WritersCheck | undefined
+  #fullRead = { atMs: 0, pauseMs: 0 }
+
+  constructor(store: Store, ...tables: string[]) {
+    this.#store = store
+    this.#tables = tables.map((name) => compileSql(store.table(name), store.dialect).text)
+  }
+
+  get isActive(): boolean {
+    return this.#checked !== undefined
+  }
+
+  /** True if work may appear below `ms`, where only another poll would find it. */
+  get maySink(): boolean {
+    return this.#nextMs < this.ms || Boolean(this.#checked?.writers.size)
+  }
+
+  /** Call it after this process has made work due at that time, or at an unknown one. */
+  lower(toMs = 0): void {
+    this.#nextMs = Math.max(0, Math.min(this.#nextMs, Math.floor(toMs)))
+  }
+
+  /**
+   * Runs a poll. `waitsOf` returns the times until the work that it has found is due, which are negative for overdue
+   * work, and null for none. Calls of `lower` during the poll count for the next one.
+   */
+  async poll<T>(
+    read: (floorMs: number) => Promise<T>,
+    waitsOf: (found: T) => readonly unknown[],
+  ): Promise<T> {
+    if (this.#isPolling) return read(this.ms)
+    this.#isPolling = true
+    let nextMs = 0
+    try {
+      this.#checked = hasOldSnapshot(this.#store) ? await this.#checkWriters() : undefined
+      this.ms = this.isActive ? this.#nextMs : 0
+      this.#nextMs = Infinity
+      const found = await read(this.ms)
+      if (this.#checked)
+        nextMs = this.#checked.nowMs + Math.min(-FLOOR_MARGIN_MS, ...waitsOf(found).map(Number))
+      return found
+    } finally {
+      this.lower(nextMs)
+      this.#isPolling = false
+    }
+  }
+
+  async #checkWriters(): Promise<WritersCheck | undefined> {
+    const [store, last] = [this.#store, this.#checked]
+    const { clock, dialect } = store
+    const askedAtMs = clock.monotonic()
+    if (last !== undefined && askedAtMs - last.answeredAtMs < WRITERS_CHECK_MS) return last
+    const [row] = await store
+      .read(
+        sql`select ${dialect.nowMs} as now_ms, ${dialect.serverRun} as run, (select string_agg(concat(pid, ':', virtualtransaction), ' ') from pg_locks
+          where relation = any(${this.#tables}::text[]::regclass[]) and mode = 'RowExclusiveLock'
+            and database = (select oid from pg_database where datname = current_database())) as writers where ${IS_SNAPSHOT_OLD}`,
+      )
+      .catch(() => []) // without a floor, the poll is slower but correct
+    if (row === undefined) return undefined
+    const nowMs = Number(row.now_ms)
+    const before = last?.writers ?? new Map<string, number>()
+    const ids = row.writers === null ? [] : String(row.writers).split(' ')
+    const newMs = last?.nowMs ?? 0
+    // A prepared transaction has no process, and may be any of the earlier writers.
+    const sinceOf = (id: string) => (id.startsWith(':') ? Math.min(newMs, ...before.values()) : newMs)
+    const writers = new Map(ids.map((id) => [id, before.get(id) ?? sinceOf(id)]))
+    for (const [id, sinceMs] of before) if (!writers.has(id)) this.lower(sinceMs - FLOOR_MARGIN_MS)
+    const isSteady =
+      last !== undefined &&
+      last.serverRun === row.run &&
+      nowMs - last.nowMs > askedAtMs - last.answeredAtMs - FLOOR_MARGIN_MS / 2
+    if (!isSteady || askedAtMs >= this.#fullRead.atMs) {
+      const pauseMs = isSteady ? Math.min(2 * this.#fullRead.pauseMs, FULL_READ_MS.max) : FULL_READ_MS.first
+      this.#fullRead = { atMs: askedAtMs + pauseMs, pauseMs }
+      this.lower()
+    }
+    return { nowMs, answeredAtMs: clock.monotonic(), serverRun: row.run, writers }
+  }
+}

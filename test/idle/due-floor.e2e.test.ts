@@ -1,0 +1,105 @@
+import { silentLog } from 'holdfast'
+import { holdfast } from 'holdfast/pg'
+import { memoryBroker } from 'holdfast/testing'
+import * as v from 'valibot'
+import { expect, it, onTestFinished } from 'vitest'
+import { internalsOf } from '../../packages/holdfast/src/api/internals.ts'
+import { DueFloor } from '../../packages/holdfast/src/primitives/worker/due-floor.ts'
+import { freshDatabase } from '../support/postgres.ts'
+import { until } from '../support/wait.ts'
+import { openSnapshot, Process, times } from './growth.ts'
+
+const DEAD = 10_000
+const PASS_TRANSACTIONS =
+  'do $$ begin for i in 1..10001 loop perform txid_current(); rollback; end loop; end $$'
+/** Half of the times are in the past, and half are those of cancelled timers. */
+const LEAVE_DEAD_ROWS = `set local search_path = holdfast;
+  create temp view dead as select i, i + i / 16 % 2 * 9e12::bigint as at_ms from generate_series(1, ${DEAD}) as i;
+  insert into holdfast_saga (incarnation, started_at_ms, id, name, partition_name, state, due_at_ms, flow_key)
+    select i, 1, i, 's', 's/' || i % 16, 'running', at_ms, '' from dead;
+  update holdfast_saga set held_epoch = 1;
+  insert into holdfast_outbox_later (name, partition_no, due_at_ms, message_id, topic, payload)
+    select name, i % 16, at_ms, i, 't', '' from dead, unnest(array['default', 'other']) as name;
+  delete from holdfast_saga;
+  delete from holdfast_outbox_later`
+
+it('skips dead sagas and delayed events under an old snapshot, and still finds work below the floor', async () => {
+  const { url, drop } = await freshDatabase('migrated')
+  onTestFinished(drop)
+  await using process = new Process(url)
+  await using _snapshot = await openSnapshot(url)
+  await process.pool.query(PASS_TRANSACTIONS)
+  await process.pool.query(LEAVE_DEAD_ROWS)
+  const hf = holdfast(process.pool, { log: silentLog, brokers: { other: () => memoryBroker() } })
+  await using _hf = { [Symbol.asyncDispose]: () => hf.close() }
+  let [left, inside, mostInside, ids] = [0, 0, 0, 0]
+  const topics = [{}, { broker: 'other' }].map((via, i) =>
+    hf.topic(`t${i}`, { events: { sent: v.number() }, key: String, ...via }),
+  )
+  const saga = hf.saga(
+    's',
+    async (s, waits: boolean) => {
+      if (waits) await s.receive('go', { timeoutMs: 3_600_000 })
+      await s.step('count', async () => {
+        mostInside = Math.max(mostInside, ++inside)
+        await process.pool.query('select pg_sleep(0.02)')
+        inside--
+        left--
+      })
+    },
+    { concurrency: 1 },
+  )
+  await hf
+    .worker([saga, ...topics.map((topic) => topic.consumer('c', { sent: () => void left-- }))], {
+      sagas: { parkDelayMs: 0 },
+      ttlMs: 60_000,
+    })
+    .start()
+  const rowsRead = () =>
+    process.statistic(
+      "select sum(idx_tup_read + seq_tup_read) from pg_stat_user_indexes join pg_stat_user_tables t using (relid) where t.relname ~ '_(saga|later)$'",
+    )
+  async function rowsOfRound(): Promise<number> {
+    const [before, id] = [await rowsRead(), `s${ids++}`]
+    left += 5
+    await saga.start(hf, true, { id })
+    await until(() =>
+      process.number(
+        `select count(*) from holdfast.holdfast_saga where id = '${id}' and status = 'running/signal'`,
+      ),
+    )
+    await Promise.all([saga.get(id).signal('go', 1), ...times(2, () => saga.start(hf, false))])
+    for (const topic of topics) await hf.transaction((tx) => topic.publish(tx, 'sent', 1, { delayMs: 300 }))
+    await until(() => left === 0)
+    return (await rowsRead()) - before
+  }
+  // Some rounds come before the snapshot is noticed, or include a full read.
+  await until(async () => (await rowsOfRound()) < DEAD / 4, { deadlineMs: 90_000 })
+  expect(mostInside).toBe(1)
+
+  // A floor passes an open writer, and returns after its commit.
+  const floor = new DueFloor(internalsOf('test', hf).store, 'outbox_later')
+  const poll = () =>
+    floor.poll(
+      async (floorMs) => floorMs,
+      () => [],
+    )
+  await until(poll)
+  const late = await process.pool.connect()
+  using _ = { [Symbol.dispose]: () => late.release(true) }
+  left += 3
+  await late.query('begin')
+  await saga.start(late, false)
+  await topics[0]?.publish(late, 'sent', 1, { delayMs: 1 })
+  const dueAtMs = Number(
+    (await late.query('select due_at_ms from holdfast.holdfast_outbox_later')).rows[0].due_at_ms,
+  )
+  await until(async () => (await poll()) > dueAtMs)
+  await late.query('commit')
+  await until(async () => (await poll()) <= dueAtMs || !floor.maySink)
+  expect(floor.ms).toBeLessThanOrEqual(dueAtMs)
+
+  await saga.start(hf, false, { id: 'by hand', delayMs: 3_600_000 })
+  await process.pool.query("update holdfast.holdfast_saga set due_at_ms = 1 where id = 'by hand'")
+  await until(() => left === 0, { deadlineMs: 120_000 })
+})
