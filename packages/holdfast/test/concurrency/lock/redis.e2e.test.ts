@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { redisLocks } from 'holdfast/redis'
 import { Redis } from 'ioredis'
-import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { describeLockContract } from '../../../../../test/contracts/lock.ts'
 import { locksOn } from '../../../../../test/support/on-store.ts'
 import { describeWith, redisServer } from '../../../../../test/support/servers.ts'
@@ -57,6 +57,16 @@ describeWith(await redisServer(), 'Redis', (url) => {
     const before = await calls()
     await (await locks.acquire('a')).release()
     expect((await calls()) - before).toBe(2)
+  })
+
+  it('hands a lock to the next caller of the process with one write', async () => {
+    const client = connect()
+    const locks = locksOn(redisLocks(client, { prefix: prefix() }))
+    await locks.withLock('warm', () => {})
+    using single = vi.spyOn(client.stream, '_write')
+    await Promise.all(Array.from({ length: 50 }, () => locks.withLock('a', () => {})))
+    // Combined writes use `_writev`. Separate ones would be 100.
+    expect(single.mock.calls.length).toBeLessThan(25)
   })
 
   it('issues higher tokens after Redis has lost all data, and the former holder notices the loss', async () => {

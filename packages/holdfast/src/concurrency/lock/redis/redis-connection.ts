@@ -5,6 +5,7 @@
  * again, or asks Sentinel. The application's client is left alone, because ioredis would repeat the
  * application's own open commands after a reconnect. The engine continues on a duplicate instead.
  */
+import type { Writable } from 'node:stream'
 import type { Clock } from '../../../core/time/clock.ts'
 import { SilenceWatch } from '../silence.ts'
 import type { RedisDuplicateLike, RedisLike } from './redis-client.ts'
@@ -57,6 +58,15 @@ export class RedisConnection {
       this.#silence.sent()
       this.#send(call)
     })
+  }
+
+  /** Holds writes back for two microtasks, so that a release and the next caller's request share one packet. */
+  gatherWrites(): void {
+    const { stream } = this.client as { stream?: Partial<Writable> }
+    stream?.cork?.()
+    void Promise.resolve()
+      .then()
+      .then(() => stream?.uncork?.())
   }
 
   close(): void {

@@ -151,6 +151,7 @@ class RedisEngine implements LockEngine {
   }
 
   async release({ name, holder }: Pick<LockRequest, 'name' | 'holder'>): Promise<boolean> {
+    this.#connection.gatherWrites()
     return (await this.#remove(name, [holder])) === 1
   }
 
