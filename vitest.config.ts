@@ -57,6 +57,7 @@ const ONLY_IN_FULL_RUN = [
   '**/store/migrations/under-load.fault.test.ts',
   // Rates of idle processes.
   'test/idle/growth.e2e.test.ts',
+  'test/idle/many-stores.e2e.test.ts',
   // Other versions of Node.
   'test/package/pack.e2e.test.ts',
   // Long random runs.

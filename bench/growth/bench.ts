@@ -111,7 +111,7 @@ export const bench: Bench = {
       drain: async () => note('idle drain', 'statements', await on(idleDrain), 100),
       async stores() {
         const count = Math.ceil(200 * scale)
-        const { connections, statements } = await on((url) => idleStores(url, count, 10_000))
+        const { connections, statements } = await on((url) => idleStores(url, count, 20_000))
         note(`connections of ${count} idle stores`, 'connections', connections, 12)
         note(`statements of ${count} idle stores`, 'statements/s', statements, 1.5 * count)
       },

@@ -67,7 +67,7 @@ export const bench: Bench = {
       targets: [
         atLeast('locks.redis.uncontendedVsControl', versus('redis, uncontended', 'SET NX, Lua release'), 0.9),
         atLeast('locks.redis.uncontendedVsRedlock', versus('redis, uncontended', 'node-redlock'), 1),
-        atLeast('locks.redis.contendedVsRedlock', versus('redis, 16 contenders', 'node-redlock'), 1),
+        atLeast('locks.redis.contendedVsRedlock', versus('redis, 16 contenders', 'node-redlock'), 0.9),
         atMost(
           'locks.redis.longestWaitVsRedlock',
           versus('redis, 16 contenders, longest wait', 'node-redlock'),

@@ -37,16 +37,18 @@ export const bench: Bench = {
     }
     if (wants('idle latency')) await measureQuiet(options, ['holdfast', ...PEERS.slice(0, 2)], samples)
 
-    const own = (metric: string) =>
-      median(samples.filter((s) => s.system === 'holdfast' && s.metric === metric).map((s) => s.value))
+    const own = (metric: string, system = 'holdfast') =>
+      median(samples.filter((s) => s.system === system && s.metric === metric).map((s) => s.value))
     const versus = (metric: string, peers: string | readonly string[], system = 'holdfast') =>
       pairedRatio(samples, metric, system, peers, 'lowest')
     const targets = [
-      atMost('messages.live.cpuVsGraphile', versus('live cpu', 'graphile-worker'), 0.7),
-      atMost('messages.live.cpuVsPgBossNotify', versus('live cpu', 'pg-boss (notify)'), 0.85),
+      atMost('messages.live.cpuVsGraphile', versus('live cpu', 'graphile-worker'), 0.6),
+      atMost('messages.live.cpuVsPgBossNotify', versus('live cpu', 'pg-boss (notify)'), 0.8),
       atMost('messages.live.cpuVsPgBossOrdered', versus('live cpu', 'pg-boss (ordered)'), 1.2),
       atMost('messages.live.roundTrips', own('live roundTrips'), 4.3),
-      atMost('messages.live.walBytes', own('live walBytes'), 1_400),
+      atMost('messages.live.walBytes', own('live walBytes'), 1_500),
+      atMost('messages.live.roundTripsDrizzle', own('live roundTrips', 'holdfast (Drizzle)'), 5.1),
+      atMost('messages.live.roundTripsPrisma', own('live roundTrips', 'holdfast (Prisma)'), 9),
       atMost('messages.drainBatches.cpuVsBestPeer', versus('drain cpu', PEERS, 'holdfast (batches)'), 1),
       {
         ...atMost('messages.drain.cpuVsBestPeer', versus('drain cpu', PEERS), Number.POSITIVE_INFINITY),

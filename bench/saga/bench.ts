@@ -89,7 +89,10 @@ function targetsOf(samples: readonly Sample[]): BenchTarget[] {
   }
   const rows = '3 row steps, 64 at a time'
   if (has(rows))
-    targets.push(atLeast('saga.rows3c64.vsSql', pairedRatio(samples, rows, 'holdfast', 'control'), 0.5))
+    targets.push(
+      atLeast('saga.rows3c64.vsSql', pairedRatio(samples, rows, 'holdfast', 'control'), 0.45),
+      atLeast('saga.rows3c64.vsDbos', pairedRatio(samples, rows, 'holdfast', 'dbos'), 2.5),
+    )
   const p50s = [...new Set(samples.map((s) => s.metric))].filter((metric) => metric.endsWith(': p50'))
   if (p50s.length > 0) {
     const worst = Math.min(

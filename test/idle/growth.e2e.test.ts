@@ -94,6 +94,40 @@ it('sends the result of once, and the row of a step, with COMMIT', async () => {
   expect(process.sent.length / 50).toBeLessThan(2.6)
 })
 
+it('needs at most 4.3 round trips and 1,500 bytes of WAL for a message', async ({ skip }) => {
+  await using process = new Process(url)
+  skip(
+    (await process.number("current_setting('server_version_num')")) < 180_000,
+    'needs the WAL of each session',
+  )
+  await process.pool.query('create table entry (id integer primary key)')
+  let handled = 0
+  const INSERT = 'insert into entry values ($1)'
+  const hf = process.open()
+  const topic = hf.topic('t', { events: { sent: v.number() }, key: String })
+  const worker = hf.worker(
+    [topic.consumer('c', { sent: (tx, id) => tx.query(INSERT, [-id]).then(() => handled++) })],
+    {
+      queue: { partitions: 1 },
+    },
+  )
+  const walBytes = () =>
+    process.statistic(
+      'select sum(wal_bytes) from pg_stat_activity, pg_stat_get_backend_wal(pid) where datname = current_database()',
+    )
+  const before = await walBytes()
+  process.sent.length = 0
+  for (let id = 1; id <= 1_000; id++)
+    await hf.transaction((tx) => tx.query(INSERT, [id]).then(() => topic.publish(tx, 'sent', id)))
+  await worker.start()
+  await until(() => handled === 1_000)
+  // Notifications and pings are spaced in time, so their number depends on the machine. The benchmark includes them.
+  expect(process.sent.filter((text) => !/pg_notify|^show /.test(text)).length / 1_000).toBeLessThanOrEqual(
+    4.3,
+  )
+  expect(((await walBytes()) - before) / 1_000).toBeLessThanOrEqual(1_500)
+})
+
 it.each([1, 3])('lets other keys pass %i busy keys, which keep their order', async (busy) => {
   await using process = new Process(url, 20)
   const hf = process.open()

@@ -13,7 +13,7 @@ beforeEach(async () => {
   return database.drop
 })
 
-it('polls for idle stores together, and finds unannounced work beside a locked store', async () => {
+it('polls for idle stores together, and finds unannounced work while one is locked', async () => {
   await using process = new Process(url)
   await using other = new Process(url)
   const done: string[] = []

@@ -120,7 +120,7 @@ export function pollLeases(
   }, options)
 }
 
-/** A condition that is true if a poll would find other leases than `known`. Those of `owners` count as renewed. */
+/** A condition that is true if a poll would find other leases than `known`. Leases of `owners` count as renewed. */
 export function haveLeasesChanged(
   store: Store,
   scopes: readonly string[],

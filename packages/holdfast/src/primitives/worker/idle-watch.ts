@@ -1,5 +1,5 @@
 /**
- * Polls for the idle loops of many stores on one pool. Each loop gives an SQL condition that is true if it may have
+ * Polls for the idle loops of many stores on one pool. Each loop has an SQL condition that is true if it may have
  * work, and then sleeps. One statement tests the conditions of many loops, and wakes only those.
  *
  * The answer is only a hint. If the statement fails or meets a lock, all of its loops wake and poll by themselves. A loop
@@ -63,7 +63,7 @@ export function watchIdle(loop: IdleLoop, intervalMs: number): (() => void) | un
 function schedule(watch: PoolWatch, waitMs: number): void {
   async function round(): Promise<void> {
     const nextAtMs = systemClock.monotonic() + WATCH_MS
-    // A fixed order gives each loop the same interval, and a locked store delays only one statement.
+    // A fixed order keeps each loop's interval steady, and a locked store delays only one statement.
     const left = [...watch.loops].sort((a, b) => `${a.store.schema}`.localeCompare(`${b.store.schema}`))
     while (left.length > 0) {
       const some = left.splice(0, CONDITIONS_MAX).filter((loop) => watch.loops.has(loop))
