@@ -172,7 +172,7 @@ class Year {
     await Promise.all([production.replace(production.workers), customers()])
     // The team has run `doctor` only after the first requests, and follows its advice.
     const { output } = await production.command('doctor', '--json')
-    for (const [remedy] of output.matchAll(/select setval\(.*?\);/gi))
+    for (const [remedy] of output.matchAll(/select setval\(.*?;/gi))
       await production.database.query(JSON.parse(`"${remedy}"`))
   }
 

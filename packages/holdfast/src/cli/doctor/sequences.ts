@@ -25,7 +25,8 @@ export async function judgeSequences(store: Store): Promise<DoctorFinding[]> {
         problem(
           'sequences',
           `${store.tableName(name)} is behind its table; Holdfast corrects that only at the first publish after the server has started`,
-          `run as its owner: select setval(${literal(nameOf(name))}, ${row.highest});`,
+          // A publish may correct the sequence first. The remedy must not set it back.
+          `run as its owner: select setval(${literal(nameOf(name))}, ${row.highest}) from ${nameOf(name)} where last_value <= ${row.highest};`,
         ),
       )
     } catch (error) {
