@@ -1,5 +1,6 @@
 /** An operator's retry never repeats an effect. */
 
+import { setTimeout as sleep } from 'node:timers/promises'
 import { defineSagaReplies, replyToSaga, type SagaContext, sagaHandler, silentLog } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'
 import { sagaStep } from 'holdfast/http'
@@ -153,6 +154,14 @@ describe.each(inThisRun(storeKinds))('a retry on %s', (kind) => {
     expect(out).toMatch(/"mail" .* a second time\n.*"bob" .* a second time/)
     await worker.drain()
     expect(await effects()).toEqual(['bob'])
+  })
+
+  it('is refused if only the loser of a race could run again', async () => {
+    const { admin, fail, mail } = await scene()
+    const slow = (b: SagaContext) => b.step('slow', ({ signal }) => sleep(600_000, null, { signal }))
+    await fail((s) => mail(s).finally(() => s.race('first', { slow, fast: (b) => pay(b, 'bob') })))
+    const skipped = [{ id: 'j', reason: expect.stringContaining('"mail" cannot run again') }]
+    expect(await admin.run(RETRY, ANN)).toMatchObject({ ids: [], skipped })
   })
 
   it('leaves a failure of the code itself to a fork, which need not repeat a step', async () => {

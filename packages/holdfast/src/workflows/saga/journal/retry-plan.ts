@@ -87,11 +87,7 @@ function judge(calls: readonly CallRow[], effects: ReadonlySet<CallRow>): Map<Ca
   const decided = calls.filter((row) => isGroup(row) && row.result !== null)
   const final = decided.filter(stays)
   const hasLost = ({ step }: CallRow): boolean =>
-    final.some(
-      (group) =>
-        step.startsWith(`${group.step}/`) &&
-        !step.startsWith(`${group.step}/${JSON.parse(group.result as string)}/`),
-    )
+    final.some((group) => step.startsWith(`${group.step}/`) && !isInDecidingBranch(step, group))
   // After this delivery, the code may take another path. No call with an effect was made after it.
   const turn = firstDelivery(
     [...decided, ...calls.filter(hasFailed)].filter((row) => !stays(row) && !hasLost(row)),
@@ -163,7 +159,10 @@ function futility(
   const last = [...effects].at(-1)
   if (state !== 'failed' || last === undefined) return undefined
   const ledToEffect = precedes(effects)
-  const groups = calls.filter((row) => isGroup(row) && ledToEffect(row))
+  // A winner that keeps all its results wins again at once.
+  const endsAlike = (row: CallRow): boolean =>
+    row.kind === 'race' && row.result !== null && !again.some(({ step }) => isInDecidingBranch(step, row))
+  const groups = calls.filter((row) => isGroup(row) && (ledToEffect(row) || endsAlike(row)))
   const fresh = again.filter(
     (row) => !ledToEffect(row) && !groups.some(({ step }) => row.step.startsWith(`${step}/`)),
   )
@@ -197,4 +196,8 @@ function hasFailed({ stage, outcome }: CallRow): boolean {
 
 function isGroup({ kind }: CallRow): boolean {
   return kind === 'all' || kind === 'race'
+}
+
+function isInDecidingBranch(step: string, group: CallRow): boolean {
+  return step.startsWith(`${group.step}/${JSON.parse(group.result as string)}/`)
 }
