@@ -11,7 +11,8 @@ const PADDING = 'x'.repeat(1_700)
 /** The planner rightly scans a table of this many pages. */
 const FEW_PAGES = 30
 
-export type Cost = Map<string, { pages: number; calls: number }>
+/** By the id of the statement. After a reset, its text may or may not contain its constants. */
+export type Cost = Map<string, { query: string; pages: number; calls: number }>
 
 function importer({ shop: { hf } }: Production) {
   const topic = hf.topic('imports', {
@@ -45,11 +46,11 @@ function importer({ shop: { hf } }: Production) {
 async function costOf({ database }: Production, work: () => Promise<unknown>): Promise<Cost> {
   await database.query('select pg_stat_statements_reset()')
   for (let i = 0; i < 3; i++) await work()
-  const rows = await database.query<{ query: string; pages: number; calls: number }>(
-    `select query, sum(shared_blks_hit + shared_blks_read)::int as pages, sum(calls)::int as calls
-      from pg_stat_statements where query like '%holdfast%' group by query`,
+  const rows = await database.query<{ queryid: string; query: string; pages: number; calls: number }>(
+    `select queryid, min(query) as query, sum(shared_blks_hit + shared_blks_read)::int as pages, sum(calls)::int as calls
+      from pg_stat_statements where query like '%holdfast%' group by queryid`,
   )
-  return new Map(rows.map((row) => [row.query, row]))
+  return new Map(rows.map((row) => [row.queryid, row]))
 }
 
 /** The workers must be stopped. Afterwards the rows have expired and were deleted, so the tables turn over. */
@@ -85,8 +86,8 @@ export async function checkCostUnderSnapshot(production: Production): Promise<vo
 
 /** The number of polls depends on timing, so a statement must have grown both in total and per call. */
 export function compareCost({ ledger }: Production, before: Cost, after: Cost): void {
-  for (const [query, { pages, calls }] of after) {
-    const first = before.get(query) ?? { pages: 0, calls: 1 }
+  for (const [id, { query, pages, calls }] of after) {
+    const first = before.get(id) ?? { pages: 0, calls: 1 }
     if (pages > 3 * first.pages && pages / calls > 3 * Math.max(FEW_PAGES, first.pages / first.calls))
       ledger.report(
         'cost stays flat',
