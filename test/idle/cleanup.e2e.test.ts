@@ -54,3 +54,16 @@ it('a table whose rows cannot be deleted does not stop the cleanup of the others
   })
   expect(await db.query('select from holdfast.holdfast_replica_ack')).toEqual([])
 })
+
+it('an idle drain needs one connection', async () => {
+  await using db = await freshHoldfast('postgres')
+  const pool = new pg.Pool({ connectionString: db.url }).on('error', () => {})
+  const hf = holdfast(pool)
+  try {
+    await hf.once({ key: 'k' }, () => 1)
+    expect([await hf.worker([]).drain({ timeoutMs: 200_000 }), pool.totalCount]).toEqual([true, 1])
+  } finally {
+    await hf.close()
+    await pool.end()
+  }
+})

@@ -53,17 +53,17 @@ export async function mayStayIdle(
     return sql`exists (select 1 from ${table('queue_group')} where topic = ${consumer.topic} and group_name = ${consumer.group} and partitions = ${partitions})
       and not exists (select 1 from ${table('inbox_parked')} where scope = ${inboxSource(consumer.group)} and topic = ${consumer.topic})`
   })
-  if (
-    (await store.read(sql`select 1 as found where ${sql.join([sql`1 = 1`, ...known], ' and ')}`)).length === 0
-  )
-    return false
+  if (known.length === 0) return true
+  if ((await store.read(sql`select 1 as found where ${sql.join(known, ' and ')}`)).length === 0) return false
+  const sagaPartitions = all.flatMap(({ saga }) => (saga ? partitionsOf(saga.name) : []))
+  if (sagaPartitions.length === 0) return true
   const schedules = all.flatMap(({ recurring }) => recurring ?? [])
   const rows = await readScheduleRows(
     store,
     schedules.map(({ name }) => name),
   )
   if (!schedules.every((schedule) => rows.some((row) => isStoredAs(schedule, row)))) return false
-  await wakeEarly(store, ...all.flatMap(({ saga }) => (saga ? partitionsOf(saga.name) : [])))
+  await wakeEarly(store, ...sagaPartitions)
   return !(await hasDueWork(owner, all))
 }
 
@@ -87,17 +87,18 @@ function dueRows({ store, outbox, brokers }: Internals, all: readonly DefinedWor
   const { table, dialect } = store
   const soon = sql`${dialect.nowMs} + ${sql.raw(String(SOON_MS))}`
   const sagas = all.flatMap(({ saga }) => saga ?? [])
+  const isUnread = dialect.isOneOf(
+    sql`unread_in`,
+    'text',
+    sagas.flatMap(({ name }) => partitionsOf(name)),
+  )
   return [
     ...[outbox.name, ...brokers.keys()].flatMap((name) => [
       sql`select 1 from ${table('outbox')} where name = ${name}`,
       sql`select 1 from ${table('outbox_later')} where name = ${name} and due_at_ms <= ${dialect.nowMs}`,
       sql`select 1 from ${table('outbox_key_queue')} where name = ${name} and due_at_ms <= ${soon}`,
     ]),
-    sql`select 1 from ${table('saga_signal')} where ${dialect.isOneOf(
-      sql`unread_in`,
-      'text',
-      sagas.flatMap(({ name }) => partitionsOf(name)),
-    )}`,
+    ...(sagas.length === 0 ? [] : [sql`select 1 from ${table('saga_signal')} where ${isUnread}`]),
     ...sagas.map(({ name, options: { rate } }) => {
       // A saga behind its rate is not due before the next window.
       const soonRate = rate && { ...rate, perMs: rate.perMs - SOON_MS }

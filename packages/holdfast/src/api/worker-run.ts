@@ -4,6 +4,7 @@ import { createCleanup } from '../admin/tables/cleanup.ts'
 import { withInfoAsDebug } from '../core/diagnostics/log.ts'
 import { isHoldfastError, isPermanent } from '../core/errors/errors.ts'
 import { aborted, anySignal, orAbort, throwIfAborted } from '../core/time/abort.ts'
+import { deferred } from '../core/time/deferred.ts'
 import { resolveGroups } from '../messaging/inbox/consumer-life-cycle.ts'
 import { CONSUMER_TTL_MS } from '../messaging/inbox/consumer-options.ts'
 import { RELAY_TTL_MS } from '../messaging/outbox/relay/relay-options.ts'
@@ -43,6 +44,8 @@ export class WorkerRun {
   readonly #counted = new WeakMap<Background, WorkCounts>()
   /** True if a drain has found nothing to do, and has started no part. */
   #staysIdle = false
+  /** A drain looks for work after its first batch of cleanup, so that an idle drain needs only one connection. */
+  readonly #firstBatch = deferred<void>()
 
   constructor(
     owner: Internals,
@@ -92,6 +95,7 @@ export class WorkerRun {
       { name: 'worker', clock: store.clock, log, drainTimeoutMs: 1_000 },
       async (life) => {
         await previous?.catch(() => {})
+        if (isDrain) await orAbort(this.#firstBatch.promise, life.stopping)
         // The other parts start after this check, so that missing tables or a late database are logged once.
         await requireSchema(store, { timeoutMs: 5_000, signal: life.stopping })
         const consumers = all.flatMap(({ consumer, unsubscribed }) => consumer ?? unsubscribed ?? [])
@@ -155,12 +159,14 @@ export class WorkerRun {
     const late = anySignal(timeout, signal) ?? timeout
     const cleanUpFor = async (ms: number): Promise<boolean> => {
       const cleanUp = this.#createCleanup()
-      while ((await cleanUp(late)) === 'more') if (clock.monotonic() >= startMs + ms) return false
+      while ((await cleanUp(late).finally(this.#firstBatch.resolve)) === 'more')
+        if (clock.monotonic() >= startMs + ms) return false
       return true
     }
     // This begins before the parts have started, and continues while they run.
     const first = this.#tolerate(orAbort(cleanUpFor(timeoutMs * CLEANUP_SHARE), late), late)
     await orAbort(first, AbortSignal.timeout(Math.ceil(timeoutMs * CLEANUP_SHARE))).catch(() => {})
+    this.#firstBatch.resolve()
     const isIdle = await this.#untilIdle(startMs + timeoutMs, idleMs, signal)
     // Work that has finished may have freed further rows.
     const isClean = (await first) && this.#all.length === 0
