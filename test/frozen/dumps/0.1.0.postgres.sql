@@ -1,0 +1,1062 @@
+SET statement_timeout = 0;
+SET lock_timeout = 0;
+SET idle_in_transaction_session_timeout = 0;
+SET client_encoding = 'UTF8';
+SET standard_conforming_strings = on;
+SELECT pg_catalog.set_config('search_path', '', false);
+SET check_function_bodies = false;
+SET xmloption = content;
+SET client_min_messages = warning;
+SET row_security = off;
+CREATE SCHEMA holdfast;
+CREATE FUNCTION holdfast.holdfast_outbox_catch_up() RETURNS void
+    LANGUAGE plpgsql
+    SET enable_seqscan TO 'off'
+    SET enable_bitmapscan TO 'off'
+    SET plan_cache_mode TO 'force_generic_plan'
+    SET jit TO 'off'
+    AS $$
+declare highest bigint;
+begin
+  perform pg_advisory_xact_lock(hashtextextended('"holdfast"."holdfast_outbox_checked"', 0));
+  with recursive ends as ((select name, partition_no, sequence from "holdfast"."holdfast_outbox" where true order by name desc, partition_no desc, sequence desc limit 1) union all
+    select earlier.* from ends, lateral (select name, partition_no, sequence from "holdfast"."holdfast_outbox" where (name, partition_no) < (ends.name, ends.partition_no) order by name desc, partition_no desc, sequence desc limit 1) as earlier)
+  select max(sequence) into highest from (select sequence from ends union all
+    select (select max(sequence) from "holdfast"."holdfast_outbox_parked" where partition_no = p) from generate_series(0, 15) as p) as stored;
+  perform setval('"holdfast"."holdfast_outbox_sequence_seq"', highest) from "holdfast"."holdfast_outbox_sequence_seq" where last_value + is_called::integer <= highest;
+  select max(id) into highest from "holdfast"."holdfast_outbox_later";
+  perform setval('"holdfast"."holdfast_outbox_later_id_seq"', highest) from "holdfast"."holdfast_outbox_later_id_seq" where last_value + is_called::integer <= highest;
+  perform setval('"holdfast"."holdfast_outbox_checked"', (date_part('epoch', pg_postmaster_start_time()) * 1000000)::bigint + pg_relation_filenode('"holdfast"."holdfast_outbox"')::bigint);
+  -- This rollback releases the lock before the caller's transaction ends. Sequences keep their values.
+  raise sqlstate '55H03';
+exception when sqlstate '55H03' then null;
+end $$;
+CREATE FUNCTION holdfast.holdfast_outbox_drawn() RETURNS bigint
+    LANGUAGE plpgsql SECURITY DEFINER
+    AS $$
+begin return coalesce(pg_catalog.pg_sequence_last_value('"holdfast"."holdfast_outbox_sequence_seq"'), 0); end $$;
+CREATE FUNCTION holdfast.holdfast_outbox_floors(outbox_name text) RETURNS bigint[]
+    LANGUAGE plpgsql STABLE
+    SET enable_seqscan TO 'off'
+    SET enable_bitmapscan TO 'off'
+    SET plan_cache_mode TO 'force_generic_plan'
+    SET jit TO 'off'
+    AS $$
+begin
+  return coalesce((select floors from (select * from "holdfast"."holdfast_outbox_floor" where name = outbox_name order by version desc limit 1) as f where era = date_part('epoch', pg_postmaster_start_time())::numeric || ' ' || pg_relation_filepath('"holdfast"."holdfast_outbox_sequence_seq"'::regclass) and drawn <= "holdfast"."holdfast_outbox_drawn"()), array_fill(0::bigint, array[16]));
+end $$;
+CREATE FUNCTION holdfast.holdfast_outbox_next(is_later boolean) RETURNS bigint
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'pg_temp'
+    AS $$
+begin
+  if pg_sequence_last_value('"holdfast"."holdfast_outbox_checked"') is distinct from (date_part('epoch', pg_postmaster_start_time()) * 1000000)::bigint + pg_relation_filenode('"holdfast"."holdfast_outbox"')::bigint then perform "holdfast"."holdfast_outbox_catch_up"(); end if;
+  return case when is_later then nextval('"holdfast"."holdfast_outbox_later_id_seq"') else nextval('"holdfast"."holdfast_outbox_sequence_seq"') end;
+end $$;
+CREATE FUNCTION holdfast.holdfast_outbox_raise_floors(outbox_name text, is_full boolean) RETURNS boolean
+    LANGUAGE plpgsql
+    SET enable_seqscan TO 'off'
+    SET enable_bitmapscan TO 'off'
+    SET plan_cache_mode TO 'force_generic_plan'
+    SET jit TO 'off'
+    AS $$
+declare old record; new record; last_drawn bigint; open_writers text[]; highest bigint;
+begin
+  if not pg_try_advisory_xact_lock(hashtextextended('"holdfast"."holdfast_outbox_floor"' || outbox_name, 0)) then return false; end if;
+  select * from "holdfast"."holdfast_outbox_floor" where name = outbox_name order by version desc limit 1 into old;
+  last_drawn := "holdfast"."holdfast_outbox_drawn"();
+  perform set_config('synchronous_commit', 'off', true);
+  if old.era is distinct from date_part('epoch', pg_postmaster_start_time())::numeric || ' ' || pg_relation_filepath('"holdfast"."holdfast_outbox_sequence_seq"'::regclass) or old.drawn > last_drawn then
+    delete from "holdfast"."holdfast_outbox_floor" where name = outbox_name;
+    insert into "holdfast"."holdfast_outbox_floor" values (outbox_name, coalesce(old.version + 1, 0), date_part('epoch', pg_postmaster_start_time())::numeric || ' ' || pg_relation_filepath('"holdfast"."holdfast_outbox_sequence_seq"'::regclass), array_fill(0::bigint, array[16]), 0, 0, '{}') on conflict (name, version) do nothing;
+    return false;
+  end if;
+  if last_drawn = all(old.floors) and not is_full then return true; end if;
+  new := old;
+  open_writers := array(select case when pid is null then 'prepared' else virtualtransaction end from pg_locks
+    where relation = '"holdfast"."holdfast_outbox"'::regclass and mode = 'RowExclusiveLock' and database = (select oid from pg_database where datname = current_database()));
+  if not open_writers && (old.writers || array['prepared']) then
+    new.settled := case when open_writers = '{}' then last_drawn else old.drawn end;
+    new.drawn := last_drawn;
+    new.writers := open_writers;
+  end if;
+  -- At a higher isolation level, the snapshot is older than the look at the locks.
+  highest := case when current_setting('transaction_isolation') = 'read committed' then new.settled else old.settled end;
+  new.floors := array(select least(highest, (select sequence - 1 from "holdfast"."holdfast_outbox" where name = outbox_name and partition_no = p
+    and sequence > case when is_full then 0 else old.floors[p + 1] end order by sequence limit 1)) from generate_series(0, 15) as p order by p);
+  if new is distinct from old then
+    update "holdfast"."holdfast_outbox_floor" set version = version + 1, floors = new.floors, settled = new.settled, drawn = new.drawn, writers = new.writers
+      where name = outbox_name and version = old.version;
+  end if;
+  return last_drawn = all(new.floors);
+end $$;
+CREATE FUNCTION holdfast.holdfast_queue_claim(of_group bigint, part integer, at_offset bigint, at_ms bigint, lease_scope text, lease_epoch bigint, lease_owner text, run integer) RETURNS integer
+    LANGUAGE plpgsql
+    SET enable_seqscan TO 'off'
+    AS $$
+declare claimed integer;
+begin
+  delete from "holdfast"."holdfast_queue_pending" where group_id = of_group and partition_no = part and log_offset = at_offset and appended_at_ms = at_ms
+    and exists (select from "holdfast"."holdfast_lease" where scope = lease_scope and name = part::text and epoch = lease_epoch and owner = lease_owner);
+  get diagnostics claimed = row_count;
+  if claimed < 1 or run <> date_part('microseconds', pg_postmaster_start_time())::integer then
+    raise 'the message is finished, or belongs to another consumer now' using errcode = '55000';
+  end if;
+  return claimed;
+end $$;
+CREATE FUNCTION holdfast.holdfast_queue_claim_all(of_group bigint, part integer, offsets bigint[], times bigint[], lease_scope text, lease_epoch bigint, lease_owner text, run integer) RETURNS integer
+    LANGUAGE plpgsql
+    SET enable_seqscan TO 'off'
+    SET plan_cache_mode TO 'force_generic_plan'
+    AS $$
+declare claimed integer;
+begin
+  delete from "holdfast"."holdfast_queue_pending" where group_id = of_group and partition_no = part and log_offset = any(offsets) and appended_at_ms = times[array_position(offsets, log_offset)]
+    and exists (select from "holdfast"."holdfast_lease" where scope = lease_scope and name = part::text and epoch = lease_epoch and owner = lease_owner);
+  get diagnostics claimed = row_count;
+  if claimed < cardinality(offsets) or run <> date_part('microseconds', pg_postmaster_start_time())::integer then
+    raise 'the message is finished, or belongs to another consumer now' using errcode = '55000';
+  end if;
+  return claimed;
+end $$;
+CREATE FUNCTION holdfast.holdfast_queue_step(outbox_name text, sender text, now_ms bigint, due_floor bigint, is_search boolean, is_check boolean, is_full boolean, known_offset bigint, known_place text, tail_topic text, tail_offset bigint, tail_at_ms bigint, groups bigint[], parts integer[], topics text[], afters bigint[], limits integer[], helds integer[], wanted boolean[]) RETURNS TABLE(subscription integer, moved integer, is_more boolean, is_lost boolean, due_ms bigint, route text, era text, end_offset bigint, head_place text, log_offset bigint, appended_at_ms bigint, published_at_ms bigint, has_random_id smallint, message_id text, message_key text, payload text, headers text, bytes integer)
+    LANGUAGE plpgsql
+    SET enable_seqscan TO 'off'
+    SET enable_bitmapscan TO 'off'
+    SET plan_cache_mode TO 'force_generic_plan'
+    SET jit TO 'off'
+    AS $$
+#variable_conflict use_column
+declare first_offset bigint; moved_bytes bigint; floors bigint[]; head_at tid := known_place; touched text[]; notice text;
+begin
+  subscription := 0;
+  moved := 0;
+  if outbox_name is not null then
+    if is_check then perform "holdfast"."holdfast_outbox_raise_floors"(outbox_name, is_full); end if;
+    floors := "holdfast"."holdfast_outbox_floors"(outbox_name);
+  end if;
+  if outbox_name is not null and exists (select from generate_series(0, 15) as p, lateral (
+      select from "holdfast"."holdfast_outbox" where name = outbox_name and partition_no = p and sequence > floors[p + 1] order by sequence limit 1) as first_row) then
+    if not exists (select from "holdfast"."holdfast_queue_head" where ctid = head_at) then
+      select ctid into head_at from "holdfast"."holdfast_queue_head" where id = 1;
+    end if;
+    select ctid, next_offset, broker into head_at, first_offset, route from "holdfast"."holdfast_queue_head" where ctid = head_at for no key update skip locked;
+    if not found then
+      is_more := false;
+      moved := null;
+    elsif route is null then
+      -- Whoever has changed the head may also have dropped the floors.
+      if head_at is distinct from known_place::tid then floors := "holdfast"."holdfast_outbox_floors"(outbox_name); end if;
+      with taken as (
+        delete from "holdfast"."holdfast_outbox" where ctid = any(array(
+          select place from generate_series(0, 15) as p, lateral (
+            select ctid as place, sum(octet_length(payload)) over (order by sequence rows unbounded preceding) - octet_length(payload) as bytes_before
+            from "holdfast"."holdfast_outbox" where name = outbox_name and partition_no = p and sequence > floors[p + 1] order by sequence limit 64) as first_rows
+          where bytes_before < 1048576))
+        returning sequence, published_at_ms, partition_no, has_random_id, topic, message_id, message_key, payload, headers
+      ), logged as (
+        insert into "holdfast"."holdfast_queue_message" (log_offset, published_at_ms, appended_at_ms, partition_no, has_random_id, topic, message_id, message_key, payload, headers)
+        select first_offset + row_number() over (order by sequence) - 1, published_at_ms, now_ms, partition_no, has_random_id, topic, message_id, message_key, payload, headers from taken
+        returning log_offset, partition_no, topic, octet_length(payload) as bytes
+      ), added as (
+        insert into "holdfast"."holdfast_queue_pending" (group_id, log_offset, appended_at_ms, partition_no)
+        select g.id, log_offset, now_ms, partition_no % g.partitions from logged, lateral (select id, partitions from "holdfast"."holdfast_queue_group" where topic = logged.topic offset 0) as g
+        returning group_id, partition_no
+      )
+      select count(*), sum(bytes), array(select distinct group_id || '/' || partition_no from added) into moved, moved_bytes, touched from logged;
+      is_more := moved >= 64 or moved_bytes >= 1048576;
+      update "holdfast"."holdfast_queue_head" set next_offset = next_offset + moved where ctid = head_at returning ctid into strict head_at;
+      notice := concat_ws(' ', '', first_offset, first_offset + moved, head_at, array_to_string(touched, ','));
+      -- The move is atomic, and the commit of any handler that depends on it also makes it durable.
+      perform set_config('synchronous_commit', 'off', true), pg_notify('holdfast', sender || case when length(notice) <= 7000 then notice else '' end);
+    end if;
+  end if;
+  if is_search and first_offset is null then
+    if not exists (select from "holdfast"."holdfast_queue_head" where ctid = head_at) then
+      select ctid into head_at from "holdfast"."holdfast_queue_head" where id = 1;
+    end if;
+    select ctid, next_offset into head_at, first_offset from "holdfast"."holdfast_queue_head" where ctid = head_at;
+  end if;
+  end_offset := first_offset + coalesce(moved, 0);
+  head_place := head_at;
+  if is_check and outbox_name is not null then
+    select min(due_at_ms) - now_ms into due_ms from generate_series(0, 15) as p, lateral (
+      select due_at_ms from "holdfast"."holdfast_outbox_later" where partition_no = p and name = outbox_name
+        and due_at_ms between coalesce(due_floor, -9223372036854775807) and case when due_floor is null then 9223372036854775807 else now_ms + 30000 end order by due_at_ms limit 1) as first_due;
+  end if;
+  is_lost := tail_topic is not null and coalesce(
+    (select appended_at_ms <> tail_at_ms from "holdfast"."holdfast_queue_message" where topic = tail_topic and log_offset = tail_offset),
+    (select next_offset <= tail_offset from "holdfast"."holdfast_queue_head" where id = 1), true);
+  if is_check then
+    -- The recovery from the crash of one session keeps the start time, but resets the statistics.
+    era := concat(date_part('epoch', pg_postmaster_start_time())::numeric || ' ' || pg_relation_filepath('"holdfast"."holdfast_queue_pending"'::regclass), ' ', date_part('epoch', pg_stat_get_bgwriter_stat_reset_time())::numeric);
+    is_lost := is_lost or not groups <@ array(select id from "holdfast"."holdfast_queue_group" where id = any(groups));
+  end if;
+  if is_full and not is_lost then
+    is_lost := exists (select from unnest(groups, parts, afters, helds) as s (id, part, after, held)
+      where (select count(*) from "holdfast"."holdfast_queue_pending" where group_id = s.id and partition_no = s.part and log_offset <= s.after) > s.held);
+  end if;
+  return next;
+  return query select s.number::integer, null::integer, null::boolean, null::boolean, null::bigint, null::text, null::text, null::bigint, null::text,
+      m.log_offset, m.appended_at_ms, m.published_at_ms, m.has_random_id, m.message_id, m.message_key, m.payload, m.headers, m.bytes
+    from (select * from unnest(groups, parts, topics, afters, limits, wanted) with ordinality as s (id, part, topic, after, most, is_wanted, number)
+      where is_wanted or coalesce(first_offset <> known_offset, is_search) or id || '/' || part = any(touched) offset 0) as s, lateral (
+      select l.*, sum(l.bytes) over (order by p.log_offset rows unbounded preceding) - l.bytes as bytes_before
+      from (select log_offset from "holdfast"."holdfast_queue_pending" where group_id = s.id and partition_no = s.part and log_offset > s.after order by log_offset limit s.most) as p,
+        lateral (select *, octet_length(payload) + coalesce(octet_length(headers), 0) as bytes from "holdfast"."holdfast_queue_message" where topic = s.topic and log_offset = p.log_offset offset 0) as l) as m
+    where m.bytes_before < 4194304;
+end $$;
+CREATE FUNCTION holdfast.holdfast_saga_assert(held bigint, written bigint) RETURNS integer
+    LANGUAGE plpgsql
+    AS $$
+begin
+  if held = 0 then raise 'the saga belongs to another runner now' using errcode = '55H01'; end if;
+  if written = 0 then raise 'another attempt has finished the step' using errcode = '55H02'; end if;
+  return 1;
+end $$;
+SET default_tablespace = '';
+SET default_table_access_method = heap;
+CREATE TABLE holdfast.holdfast_audit (
+    id text NOT NULL,
+    at_ms bigint NOT NULL,
+    actor text NOT NULL,
+    action_name text NOT NULL,
+    target text NOT NULL,
+    state text NOT NULL,
+    totals text NOT NULL,
+    results text NOT NULL,
+    progress text,
+    selection text,
+    sent text
+);
+CREATE TABLE holdfast.holdfast_consumer (
+    topic text NOT NULL,
+    name text NOT NULL,
+    group_name text NOT NULL,
+    renames integer DEFAULT 0 NOT NULL,
+    removed_at_offset bigint
+);
+CREATE TABLE holdfast.holdfast_dead_letter (
+    id text NOT NULL,
+    source text NOT NULL,
+    partition_no integer,
+    attempts integer NOT NULL,
+    retry_requested integer DEFAULT 0 NOT NULL,
+    is_overtaken integer DEFAULT 0 NOT NULL,
+    failed_at_ms bigint DEFAULT ((EXTRACT(epoch FROM clock_timestamp()) * (1000)::numeric))::bigint NOT NULL,
+    published_at_ms bigint,
+    message_id text NOT NULL,
+    topic text NOT NULL,
+    message_key text,
+    payload text NOT NULL,
+    headers text,
+    reason text NOT NULL,
+    cause text DEFAULT ''::text NOT NULL,
+    error text
+);
+CREATE TABLE holdfast.holdfast_fence (
+    resource text NOT NULL,
+    token bigint NOT NULL,
+    holder text NOT NULL
+)
+WITH (fillfactor='50');
+CREATE TABLE holdfast.holdfast_heartbeat (
+    id text NOT NULL,
+    beat bigint NOT NULL,
+    until_ms bigint NOT NULL,
+    ttl_ms bigint NOT NULL
+);
+CREATE TABLE holdfast.holdfast_history (
+    slot integer NOT NULL,
+    minute_no bigint NOT NULL,
+    handled bigint NOT NULL,
+    failed bigint NOT NULL,
+    longest_wait bigint NOT NULL
+);
+CREATE TABLE holdfast.holdfast_id_counter (
+    name text NOT NULL,
+    instance integer NOT NULL,
+    next_sequence bigint NOT NULL
+)
+WITH (fillfactor='50');
+CREATE TABLE holdfast.holdfast_idempotency_record (
+    scope text NOT NULL,
+    id text NOT NULL,
+    phase text NOT NULL,
+    epoch bigint NOT NULL,
+    result text,
+    recorded_at_ms bigint NOT NULL,
+    retention_ms bigint DEFAULT 604800000 NOT NULL
+);
+CREATE TABLE holdfast.holdfast_inbox_attempt (
+    scope text NOT NULL,
+    id text NOT NULL,
+    phase text NOT NULL,
+    attempts integer NOT NULL,
+    started_at_ms bigint NOT NULL
+);
+CREATE TABLE holdfast.holdfast_inbox_parked (
+    scope text NOT NULL,
+    topic text NOT NULL,
+    partition_no integer NOT NULL,
+    key_queue text NOT NULL,
+    sequence bigint NOT NULL,
+    attempt integer NOT NULL,
+    parked_at_ms bigint NOT NULL,
+    due_at_ms bigint NOT NULL,
+    published_at_ms text NOT NULL,
+    message_id text NOT NULL,
+    message_key text,
+    headers text NOT NULL,
+    payload text NOT NULL,
+    error text,
+    request text
+);
+CREATE TABLE holdfast.holdfast_inbox_session (
+    scope text NOT NULL,
+    partition_no integer NOT NULL,
+    owner text NOT NULL
+);
+CREATE TABLE holdfast.holdfast_lease (
+    scope text NOT NULL,
+    name text NOT NULL,
+    owner text NOT NULL,
+    epoch bigint NOT NULL,
+    until_ms bigint NOT NULL,
+    ttl_ms bigint DEFAULT 10000 NOT NULL,
+    heartbeat text
+)
+WITH (fillfactor='50');
+CREATE TABLE holdfast.holdfast_lock (
+    name text NOT NULL,
+    token bigint NOT NULL,
+    entries jsonb NOT NULL,
+    changed_ms bigint NOT NULL
+)
+WITH (fillfactor='50');
+CREATE TABLE holdfast.holdfast_outbox (
+    name text NOT NULL,
+    partition_no integer NOT NULL,
+    has_random_id smallint DEFAULT 0 NOT NULL,
+    sequence bigint DEFAULT holdfast.holdfast_outbox_next(false) NOT NULL,
+    published_at_ms bigint DEFAULT ((EXTRACT(epoch FROM clock_timestamp()) * (1000)::numeric))::bigint NOT NULL,
+    message_id text NOT NULL,
+    topic text NOT NULL,
+    message_key text,
+    payload text NOT NULL,
+    headers text
+)
+WITH (autovacuum_vacuum_scale_factor='0', autovacuum_vacuum_threshold='2000', autovacuum_vacuum_cost_delay='0', autovacuum_analyze_scale_factor='0', autovacuum_analyze_threshold='20000');
+CREATE SEQUENCE holdfast.holdfast_outbox_checked
+    START WITH 1
+    INCREMENT BY 1
+    NO MINVALUE
+    NO MAXVALUE
+    CACHE 1;
+CREATE TABLE holdfast.holdfast_outbox_floor (
+    name text NOT NULL,
+    version bigint NOT NULL,
+    era text NOT NULL,
+    floors bigint[] NOT NULL,
+    settled bigint NOT NULL,
+    drawn bigint NOT NULL,
+    writers text[] NOT NULL
+);
+CREATE TABLE holdfast.holdfast_outbox_key_queue (
+    key_queue text NOT NULL,
+    name text NOT NULL,
+    partition_no integer NOT NULL,
+    due_at_ms bigint NOT NULL
+)
+WITH (autovacuum_vacuum_scale_factor='0', autovacuum_vacuum_threshold='2000', autovacuum_vacuum_cost_delay='0', autovacuum_analyze_scale_factor='0', autovacuum_analyze_threshold='20000');
+CREATE TABLE holdfast.holdfast_outbox_later (
+    id bigint DEFAULT holdfast.holdfast_outbox_next(true) NOT NULL,
+    name text NOT NULL,
+    partition_no integer NOT NULL,
+    due_at_ms bigint NOT NULL,
+    published_at_ms bigint DEFAULT ((EXTRACT(epoch FROM clock_timestamp()) * (1000)::numeric))::bigint NOT NULL,
+    message_id text NOT NULL,
+    topic text NOT NULL,
+    message_key text,
+    payload text NOT NULL,
+    headers text
+)
+WITH (autovacuum_vacuum_scale_factor='0', autovacuum_vacuum_threshold='2000', autovacuum_vacuum_cost_delay='0', autovacuum_analyze_scale_factor='0', autovacuum_analyze_threshold='20000');
+CREATE SEQUENCE holdfast.holdfast_outbox_later_id_seq
+    START WITH 1
+    INCREMENT BY 1
+    NO MINVALUE
+    NO MAXVALUE
+    CACHE 1;
+ALTER SEQUENCE holdfast.holdfast_outbox_later_id_seq OWNED BY holdfast.holdfast_outbox_later.id;
+CREATE TABLE holdfast.holdfast_outbox_parked (
+    name text NOT NULL,
+    partition_no integer NOT NULL,
+    sequence bigint NOT NULL,
+    key_queue text NOT NULL,
+    attempts integer NOT NULL,
+    published_at_ms bigint NOT NULL,
+    message_id text NOT NULL,
+    topic text NOT NULL,
+    message_key text,
+    payload text NOT NULL,
+    headers text,
+    error text
+)
+WITH (autovacuum_vacuum_scale_factor='0', autovacuum_vacuum_threshold='2000', autovacuum_vacuum_cost_delay='0', autovacuum_analyze_scale_factor='0', autovacuum_analyze_threshold='20000');
+CREATE SEQUENCE holdfast.holdfast_outbox_sequence_seq
+    START WITH 1
+    INCREMENT BY 1
+    NO MINVALUE
+    NO MAXVALUE
+    CACHE 1;
+ALTER SEQUENCE holdfast.holdfast_outbox_sequence_seq OWNED BY holdfast.holdfast_outbox.sequence;
+CREATE TABLE holdfast.holdfast_placement (
+    subject text NOT NULL,
+    value text NOT NULL
+);
+CREATE TABLE holdfast.holdfast_queue_group (
+    id bigint NOT NULL,
+    topic text NOT NULL,
+    group_name text NOT NULL,
+    partitions integer NOT NULL
+);
+CREATE TABLE holdfast.holdfast_queue_head (
+    id integer NOT NULL,
+    next_offset bigint DEFAULT 0 NOT NULL,
+    broker text
+)
+WITH (fillfactor='50');
+CREATE TABLE holdfast.holdfast_queue_message (
+    log_offset bigint NOT NULL,
+    published_at_ms bigint NOT NULL,
+    appended_at_ms bigint NOT NULL,
+    partition_no smallint NOT NULL,
+    has_random_id smallint DEFAULT 0 NOT NULL,
+    topic text NOT NULL,
+    message_id text NOT NULL,
+    message_key text,
+    payload text NOT NULL,
+    headers text
+);
+CREATE TABLE holdfast.holdfast_queue_pending (
+    group_id bigint NOT NULL,
+    log_offset bigint NOT NULL,
+    appended_at_ms bigint NOT NULL,
+    partition_no integer NOT NULL
+)
+WITH (autovacuum_vacuum_scale_factor='0', autovacuum_vacuum_threshold='2000', autovacuum_vacuum_cost_delay='0', autovacuum_analyze_scale_factor='0', autovacuum_analyze_threshold='20000');
+CREATE TABLE holdfast.holdfast_queue_topic (
+    topic text NOT NULL,
+    removed bigint NOT NULL,
+    first_offset bigint DEFAULT 0 NOT NULL
+);
+CREATE TABLE holdfast.holdfast_replica_ack (
+    change_id text NOT NULL,
+    replica text NOT NULL,
+    at_ms bigint NOT NULL
+);
+CREATE TABLE holdfast.holdfast_replica_conflict (
+    id text NOT NULL,
+    collection text NOT NULL,
+    record_key text NOT NULL,
+    policy text NOT NULL,
+    sides text NOT NULL,
+    decision text NOT NULL,
+    at_ms bigint NOT NULL,
+    retention_ms bigint DEFAULT '2592000000'::bigint NOT NULL
+);
+CREATE TABLE holdfast.holdfast_replica_member (
+    replica text NOT NULL,
+    is_self integer DEFAULT 0 NOT NULL,
+    settings text,
+    uses_broker integer,
+    max_age_ms bigint,
+    count_floor bigint DEFAULT 0 NOT NULL,
+    heard_at_ms bigint,
+    pulled_at_ms bigint,
+    has_ours_at_ms bigint
+);
+CREATE TABLE holdfast.holdfast_replica_record (
+    collection text NOT NULL,
+    record_key text NOT NULL,
+    vector text NOT NULL,
+    siblings text NOT NULL,
+    dead integer NOT NULL,
+    bucket integer NOT NULL,
+    digest bigint NOT NULL,
+    changed_at_ms bigint NOT NULL,
+    retention_ms bigint DEFAULT 0 NOT NULL
+);
+CREATE TABLE holdfast.holdfast_saga (
+    incarnation bigint NOT NULL,
+    started_at_ms bigint NOT NULL,
+    deadline_at_ms bigint,
+    parent_incarnation bigint,
+    retention_ms bigint DEFAULT '2592000000'::bigint NOT NULL,
+    kept_ms bigint DEFAULT 0 NOT NULL,
+    priority integer DEFAULT 0 NOT NULL,
+    id text NOT NULL,
+    name text NOT NULL,
+    partition_name text NOT NULL,
+    parent_id text,
+    saga_key text,
+    flow_key text,
+    debounce_key text,
+    former_debounce_key text,
+    input_hash text,
+    input text,
+    continues text,
+    context text,
+    is_erased smallint DEFAULT 0 NOT NULL,
+    events smallint DEFAULT 0 NOT NULL,
+    begun smallint DEFAULT 0 NOT NULL,
+    crashes integer DEFAULT 0 NOT NULL,
+    cancel smallint DEFAULT 0 NOT NULL,
+    interruptions integer DEFAULT 0 NOT NULL,
+    interrupted_step text,
+    mismatched_at_ms bigint,
+    due_at_ms bigint,
+    held_epoch bigint,
+    held_at_ms bigint,
+    ended_at_ms bigint,
+    state text NOT NULL,
+    output text,
+    reason text,
+    poll_at_ms bigint GENERATED ALWAYS AS (
+CASE
+    WHEN ((state <> ALL (ARRAY['running'::text, 'compensating'::text])) OR (held_epoch IS NOT NULL)) THEN NULL::bigint
+    WHEN (events > 0) THEN (0)::bigint
+    ELSE due_at_ms
+END) STORED,
+    urgency integer GENERATED ALWAYS AS ((((cancel * 10000) + (priority * 2)) + begun)) STORED,
+    cause text GENERATED ALWAYS AS (
+CASE
+    WHEN (((state = 'stuck'::text) OR ((state = 'failed'::text) AND (parent_id IS NULL))) AND (reason ~~ '{"group":"%'::text)) THEN substr(reason, 11, 10)
+    ELSE NULL::text
+END) STORED,
+    status text GENERATED ALWAYS AS ((state ||
+CASE
+    WHEN (ended_at_ms IS NOT NULL) THEN ''::text
+    WHEN (state = 'stuck'::text) THEN '/operator'::text
+    WHEN (held_epoch IS NOT NULL) THEN '/step'::text
+    WHEN (mismatched_at_ms IS NOT NULL) THEN '/code'::text
+    WHEN (reason ~~ '%retry of %'::text) THEN '/retry'::text
+    WHEN (reason ~~ '%the reply to "%'::text) THEN '/reply'::text
+    WHEN (reason ~~ '%signal "%'::text) THEN '/signal'::text
+    WHEN (reason ~~ '%saga "%'::text) THEN '/child'::text
+    WHEN ((reason ~~ 'sleep "%'::text) OR ((begun = 0) AND (due_at_ms > started_at_ms))) THEN '/timer'::text
+    WHEN (flow_key IS NOT NULL) THEN '/queue'::text
+    ELSE '/runner'::text
+END)) STORED
+)
+WITH (fillfactor='50');
+CREATE TABLE holdfast.holdfast_saga_call (
+    incarnation bigint NOT NULL,
+    began_at_ms bigint NOT NULL,
+    begin_order integer NOT NULL,
+    ids_drawn integer NOT NULL,
+    made_after integer DEFAULT 0 NOT NULL,
+    "position" text NOT NULL,
+    kind text NOT NULL,
+    step text NOT NULL,
+    caller text,
+    input_hash text,
+    attempts integer NOT NULL,
+    failures integer NOT NULL,
+    delivery_order integer DEFAULT 0 NOT NULL,
+    stage smallint NOT NULL,
+    outcome text,
+    result text,
+    error text,
+    due_at_ms bigint,
+    settled_at_ms bigint,
+    finished_at_ms bigint
+)
+WITH (fillfactor='50');
+CREATE TABLE holdfast.holdfast_saga_flow (
+    flow_key text NOT NULL,
+    window_at_ms bigint NOT NULL,
+    window_ms bigint NOT NULL,
+    used integer NOT NULL
+);
+CREATE TABLE holdfast.holdfast_saga_schedule (
+    name text NOT NULL,
+    last_tick_ms bigint NOT NULL,
+    cron text NOT NULL,
+    timezone text NOT NULL,
+    saga_name text DEFAULT ''::text NOT NULL,
+    runners text DEFAULT '[]'::text NOT NULL,
+    run_id text,
+    requested_at_ms bigint
+);
+CREATE TABLE holdfast.holdfast_saga_signal (
+    number bigint DEFAULT ((date_part('epoch'::text, clock_timestamp()) * (1000000)::double precision))::bigint NOT NULL,
+    saga_id text NOT NULL,
+    incarnation bigint NOT NULL,
+    unread_in text,
+    name text NOT NULL,
+    id text NOT NULL,
+    payload text,
+    sent_at_ms bigint NOT NULL,
+    refusal text
+);
+CREATE TABLE holdfast.holdfast_schema (
+    id integer NOT NULL,
+    version integer NOT NULL,
+    readable_from integer NOT NULL
+);
+CREATE TABLE holdfast.holdfast_two_phase (
+    id text NOT NULL,
+    log text NOT NULL,
+    decision text NOT NULL,
+    participants text NOT NULL,
+    decided_by text NOT NULL,
+    begun_at_ms bigint NOT NULL,
+    decided_at_ms bigint NOT NULL,
+    finished_at_ms bigint,
+    lost_in text,
+    xid bigint,
+    retention_ms bigint DEFAULT 3600000 NOT NULL
+);
+CREATE TABLE holdfast.holdfast_two_phase_log (
+    name text NOT NULL,
+    id text NOT NULL,
+    verified text DEFAULT '{}'::text NOT NULL,
+    pruned_before_ms bigint DEFAULT 0 NOT NULL
+);
+CREATE TABLE holdfast.holdfast_two_phase_pruned (
+    log text NOT NULL,
+    participant text NOT NULL,
+    before_ms bigint NOT NULL
+);
+CREATE TABLE holdfast.holdfast_two_phase_receipt (
+    log text NOT NULL,
+    participant text NOT NULL,
+    begun_at_ms bigint NOT NULL,
+    id text NOT NULL
+);
+CREATE TABLE public.effect (
+    what text,
+    detail text
+);
+INSERT INTO holdfast.holdfast_consumer VALUES
+	('orders', 'mail', 'mail', 0, NULL),
+	('orders', 'billing', 'billing', 0, NULL),
+	('tickets', 'kitchen', 'kitchen', 0, NULL),
+	('replies', 'sagas', 'sagas', 0, NULL);
+INSERT INTO holdfast.holdfast_dead_letter VALUES
+	('891dd6d6-a8a8-4d49-84b5-6f544ccedac9', 'inbox/billing', 7, 1, 0, 0, 1798357293030, 1798357291655, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+INSERT INTO holdfast.holdfast_fence VALUES
+	('import', 1798357293465000, 'host:8621:8:7fd85985-26a9/1');
+INSERT INTO holdfast.holdfast_heartbeat VALUES
+	('78781144-1f54-4672-8772-28a9e73a72c9', 1, 1798357300882, 10000),
+	('795ae77e-1942-4b2b-8db6-0d0c53a39610', 4, 1798357302073, 10000),
+	('123145e8-f8bd-46cf-9ebd-7c5a7fba480d', 5, 1798357303617, 10000);
+INSERT INTO holdfast.holdfast_history VALUES
+	(461, 29972621, 0, 0, 0);
+INSERT INTO holdfast.holdfast_id_counter VALUES
+	('ids', 1, 4096);
+INSERT INTO holdfast.holdfast_idempotency_record VALUES
+	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798357291579, 315360000000),
+	('inbox/billing', 'handled', 'orders', 1, NULL, 1798357293011, 315360000000),
+	('inbox/billing', 'dead', 'orders', 1, NULL, 1798357293018, 315360000000),
+	('inbox/kitchen', 'asking~20xar3rh8h/cook:do', 'tickets', 1, NULL, 1798357293019, 604800000),
+	('participant/messages', 'asking~20xar3rh8h', '', 0, NULL, 1798357293029, 315360000000),
+	('participant/messages', 'asking~20xar3rh8h', 'cook/do', 0, NULL, 1798357293029, 315360000000),
+	('inbox/kitchen', 'cancelled~1fjbbqnzy7/cook:do', 'tickets', 1, NULL, 1798357293067, 604800000),
+	('participant/messages', 'cancelled~1fjbbqnzy7', '', 0, NULL, 1798357293072, 315360000000),
+	('participant/messages', 'cancelled~1fjbbqnzy7', 'cook/do', 0, NULL, 1798357293072, 315360000000);
+INSERT INTO holdfast.holdfast_inbox_parked VALUES
+	('inbox/billing', 'orders', 1, 'key parked', 1798357292450001, 2, 1798357291950, 1798426659722, '1798357291663', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
+	('inbox/billing', 'orders', 1, 'key parked', 1798357292450002, 1, 1798357291950, 1798357293060, '1798357291667', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
+INSERT INTO holdfast.holdfast_inbox_session VALUES
+	('inbox/kitchen/tickets', 0, 'host:8621:12:7fd85985-26a9'),
+	('inbox/kitchen/tickets', 7, 'host:8621:12:7fd85985-26a9'),
+	('inbox/kitchen/tickets', 6, 'host:8621:12:7fd85985-26a9'),
+	('inbox/kitchen/tickets', 1, 'host:8621:12:7fd85985-26a9'),
+	('inbox/kitchen/tickets', 3, 'host:8621:12:7fd85985-26a9'),
+	('inbox/kitchen/tickets', 4, 'host:8621:12:7fd85985-26a9'),
+	('inbox/kitchen/tickets', 2, 'host:8621:12:7fd85985-26a9'),
+	('inbox/kitchen/tickets', 5, 'host:8621:12:7fd85985-26a9'),
+	('inbox/billing/orders', 0, 'host:8621:11:7fd85985-26a9'),
+	('inbox/billing/orders', 1, 'host:8621:11:7fd85985-26a9'),
+	('inbox/billing/orders', 2, 'host:8621:11:7fd85985-26a9'),
+	('inbox/billing/orders', 3, 'host:8621:11:7fd85985-26a9'),
+	('inbox/billing/orders', 5, 'host:8621:11:7fd85985-26a9'),
+	('inbox/billing/orders', 4, 'host:8621:11:7fd85985-26a9'),
+	('inbox/billing/orders', 6, 'host:8621:11:7fd85985-26a9'),
+	('inbox/billing/orders', 7, 'host:8621:11:7fd85985-26a9'),
+	('inbox/sagas/replies', 0, 'host:8621:13:7fd85985-26a9'),
+	('inbox/sagas/replies', 4, 'host:8621:13:7fd85985-26a9'),
+	('inbox/sagas/replies', 3, 'host:8621:13:7fd85985-26a9'),
+	('inbox/sagas/replies', 6, 'host:8621:13:7fd85985-26a9'),
+	('inbox/sagas/replies', 1, 'host:8621:13:7fd85985-26a9'),
+	('inbox/sagas/replies', 2, 'host:8621:13:7fd85985-26a9'),
+	('inbox/sagas/replies', 5, 'host:8621:13:7fd85985-26a9'),
+	('inbox/sagas/replies', 7, 'host:8621:13:7fd85985-26a9');
+INSERT INTO holdfast.holdfast_lease VALUES
+	('drained', 'inbox/mail/orders', 'drain', 1, 1798357291411, 600000, NULL),
+	('drained', 'outbox/default', 'drain', 1, 1798357291411, 600000, NULL),
+	('inbox/mail/orders', '0', 'host:8621:2:7fd85985-26a9', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '1', 'host:8621:2:7fd85985-26a9', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '2', 'host:8621:2:7fd85985-26a9', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '3', 'host:8621:2:7fd85985-26a9', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '4', 'host:8621:2:7fd85985-26a9', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '5', 'host:8621:2:7fd85985-26a9', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '6', 'host:8621:2:7fd85985-26a9', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '7', 'host:8621:2:7fd85985-26a9', 1, 0, 10000, NULL),
+	('saga/checkout/members', 'host:8621:9:7fd85985-26a9', 'host:8621:9:7fd85985-26a9', 1, 1798357303563, 10000, NULL),
+	('saga/child', 'child/0', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
+	('saga/child', 'child/1', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
+	('saga/child', 'child/10', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
+	('saga/child', 'child/11', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
+	('saga/child', 'child/12', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
+	('saga/child', 'child/13', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
+	('saga/child', 'child/14', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
+	('saga/child', 'child/15', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
+	('saga/child', 'child/16', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
+	('saga/child', 'child/17', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
+	('saga/child', 'child/18', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
+	('saga/child', 'child/19', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
+	('saga/child', 'child/2', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
+	('saga/child', 'child/3', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
+	('saga/child', 'child/4', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
+	('saga/child', 'child/5', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
+	('saga/child', 'child/6', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
+	('saga/child', 'child/7', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
+	('saga/child', 'child/8', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
+	('saga/child', 'child/9', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
+	('saga/report/members', 'host:8621:9:7fd85985-26a9', 'host:8621:9:7fd85985-26a9', 1, 1798357303581, 10000, NULL),
+	('inbox/sagas/replies', '0', 'host:8621:13:7fd85985-26a9', 2, 1798357303774, 10000, NULL),
+	('inbox/sagas/replies', '1', 'host:8621:13:7fd85985-26a9', 2, 1798357303775, 10000, NULL),
+	('inbox/sagas/replies', '2', 'host:8621:13:7fd85985-26a9', 2, 1798357303775, 10000, NULL),
+	('inbox/sagas/replies', '3', 'host:8621:13:7fd85985-26a9', 2, 1798357303775, 10000, NULL),
+	('inbox/sagas/replies', '4', 'host:8621:13:7fd85985-26a9', 2, 1798357303775, 10000, NULL),
+	('inbox/sagas/replies', '5', 'host:8621:13:7fd85985-26a9', 2, 1798357303775, 10000, NULL),
+	('inbox/sagas/replies', '6', 'host:8621:13:7fd85985-26a9', 2, 1798357303775, 10000, NULL),
+	('inbox/sagas/replies', '7', 'host:8621:13:7fd85985-26a9', 2, 1798357303775, 10000, NULL),
+	('saga/child/members', 'host:8621:9:7fd85985-26a9', 'host:8621:9:7fd85985-26a9', 1, 1798357303615, 10000, NULL),
+	('saga/checkout', 'checkout/0', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
+	('saga/checkout', 'checkout/1', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
+	('saga/checkout', 'checkout/10', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
+	('saga/checkout', 'checkout/11', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
+	('saga/checkout', 'checkout/12', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
+	('saga/checkout', 'checkout/13', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
+	('saga/checkout', 'checkout/14', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
+	('saga/checkout', 'checkout/15', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
+	('saga/checkout', 'checkout/16', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
+	('saga/checkout', 'checkout/17', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
+	('saga/checkout', 'checkout/18', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
+	('saga/checkout', 'checkout/19', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
+	('saga/checkout', 'checkout/2', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
+	('saga/checkout', 'checkout/3', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
+	('saga/checkout', 'checkout/4', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
+	('saga/checkout', 'checkout/5', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
+	('saga/checkout', 'checkout/6', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
+	('saga/checkout', 'checkout/7', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
+	('saga/checkout', 'checkout/8', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
+	('saga/checkout', 'checkout/9', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
+	('saga/report', 'report/0', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
+	('saga/report', 'report/1', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
+	('saga/report', 'report/10', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
+	('saga/report', 'report/11', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
+	('saga/report', 'report/12', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
+	('saga/report', 'report/13', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
+	('saga/report', 'report/14', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
+	('saga/report', 'report/15', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
+	('saga/report', 'report/16', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
+	('saga/report', 'report/17', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
+	('saga/report', 'report/18', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
+	('saga/report', 'report/19', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
+	('saga/report', 'report/2', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
+	('saga/report', 'report/3', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
+	('saga/report', 'report/4', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
+	('saga/report', 'report/5', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
+	('saga/report', 'report/6', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
+	('saga/report', 'report/7', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
+	('saga/report', 'report/8', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
+	('saga/report', 'report/9', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
+	('saga/index', 'index/0', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
+	('saga/index', 'index/1', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
+	('saga/index', 'index/10', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
+	('saga/index', 'index/11', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
+	('saga/index', 'index/12', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
+	('saga/index', 'index/13', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
+	('saga/index', 'index/14', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
+	('saga/index', 'index/15', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
+	('saga/index', 'index/16', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
+	('saga/index', 'index/17', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
+	('saga/index', 'index/18', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
+	('saga/index', 'index/19', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
+	('saga/index', 'index/2', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
+	('saga/index', 'index/3', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
+	('saga/index', 'index/4', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
+	('saga/index', 'index/5', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
+	('saga/index', 'index/6', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
+	('saga/index', 'index/7', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
+	('saga/index', 'index/8', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
+	('saga/index', 'index/9', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
+	('drained', 'inbox/billing/orders', 'drain', 1, 1798357293159, 600000, NULL),
+	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798357293159, 600000, NULL),
+	('drained', 'inbox/sagas/replies', 'drain', 1, 1798357293159, 600000, NULL),
+	('drained', 'saga/checkout', 'drain', 1, 1798357293159, 600000, NULL),
+	('drained', 'saga/child', 'drain', 1, 1798357293159, 600000, NULL),
+	('drained', 'saga/index', 'drain', 1, 1798357293159, 600000, NULL),
+	('drained', 'saga/report', 'drain', 1, 1798357293159, 600000, NULL),
+	('drained', 'schedule/report', 'drain', 1, 1798357293159, 600000, NULL),
+	('saga/index/members', 'host:8621:9:7fd85985-26a9', 'host:8621:9:7fd85985-26a9', 1, 1798357303581, 10000, NULL),
+	('inbox/billing/orders', '0', 'host:8621:11:7fd85985-26a9', 2, 1798357303699, 10000, NULL),
+	('inbox/billing/orders', '1', 'host:8621:11:7fd85985-26a9', 2, 1798357303699, 10000, NULL),
+	('inbox/billing/orders', '2', 'host:8621:11:7fd85985-26a9', 2, 1798357303699, 10000, NULL),
+	('inbox/billing/orders', '3', 'host:8621:11:7fd85985-26a9', 2, 1798357303699, 10000, NULL),
+	('inbox/billing/orders', '4', 'host:8621:11:7fd85985-26a9', 2, 1798357303699, 10000, NULL),
+	('inbox/billing/orders', '5', 'host:8621:11:7fd85985-26a9', 2, 1798357303699, 10000, NULL),
+	('inbox/billing/orders', '6', 'host:8621:11:7fd85985-26a9', 2, 1798357303699, 10000, NULL),
+	('inbox/billing/orders', '7', 'host:8621:11:7fd85985-26a9', 2, 1798357303699, 10000, NULL),
+	('outbox/default/members', 'host:8621:10:7fd85985-26a9', 'host:8621:10:7fd85985-26a9', 1, 1798357303582, 10000, NULL),
+	('outbox/default', 'mover', 'host:8621:10:7fd85985-26a9', 1, 1798357303684, 10000, NULL),
+	('inbox/billing/orders/members', 'host:8621:11:7fd85985-26a9', 'host:8621:11:7fd85985-26a9', 1, 1798357303625, 10000, NULL),
+	('inbox/sagas/replies/members', 'host:8621:13:7fd85985-26a9', 'host:8621:13:7fd85985-26a9', 1, 1798357303679, 10000, NULL),
+	('inbox/kitchen/tickets/members', 'host:8621:12:7fd85985-26a9', 'host:8621:12:7fd85985-26a9', 1, 1798357303628, 10000, NULL),
+	('inbox/kitchen/tickets', '0', 'host:8621:12:7fd85985-26a9', 2, 1798357303682, 10000, NULL),
+	('inbox/kitchen/tickets', '1', 'host:8621:12:7fd85985-26a9', 2, 1798357303682, 10000, NULL),
+	('inbox/kitchen/tickets', '2', 'host:8621:12:7fd85985-26a9', 2, 1798357303682, 10000, NULL),
+	('inbox/kitchen/tickets', '3', 'host:8621:12:7fd85985-26a9', 2, 1798357303682, 10000, NULL),
+	('inbox/kitchen/tickets', '4', 'host:8621:12:7fd85985-26a9', 2, 1798357303682, 10000, NULL),
+	('inbox/kitchen/tickets', '5', 'host:8621:12:7fd85985-26a9', 2, 1798357303682, 10000, NULL),
+	('inbox/kitchen/tickets', '6', 'host:8621:12:7fd85985-26a9', 2, 1798357303682, 10000, NULL),
+	('inbox/kitchen/tickets', '7', 'host:8621:12:7fd85985-26a9', 2, 1798357303682, 10000, NULL);
+INSERT INTO holdfast.holdfast_lock VALUES
+	('import', 1798357293465000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:8621:8:7fd85985-26a9/1", "leftMs": 5000}]', 1798357293465);
+INSERT INTO holdfast.holdfast_outbox VALUES
+	('replica', 6, 0, 7, 1798357294176, '43b9f9ef-1e3c-4103-8a63-a33ac151045f', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2b6729c51-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798357294159001]],"alive":[["berlin",1798357294159001,{"at":"01a2b6729c51-0000-berlin","value":"soup"}]]}}', NULL),
+	('default', 9, 1, 8, 1798357294177, '9c9aa4d0-d1ba-4c89-a4fa-500f9f6877d8', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast.holdfast_outbox_floor VALUES
+	('default', 2, '1798357290.44325 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
+INSERT INTO holdfast.holdfast_outbox_later VALUES
+	(1, 'default', 13, 1798443691686, 1798357291686, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast.holdfast_queue_group VALUES
+	(14574894218465, 'orders', 'mail', 8),
+	(47136930181406, 'replies', 'sagas', 8),
+	(91903909381190, 'orders', 'billing', 8),
+	(6557848682848, 'tickets', 'kitchen', 8);
+INSERT INTO holdfast.holdfast_queue_head VALUES
+	(1, 6, NULL);
+INSERT INTO holdfast.holdfast_queue_message VALUES
+	(0, 1798357291637, 1798357291950, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
+	(1, 1798357291655, 1798357291950, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
+	(2, 1798357291663, 1798357291950, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
+	(3, 1798357291667, 1798357291950, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
+	(4, 1798357292757, 1798357292839, 15, 0, 'tickets', 'cancelled~1fjbbqnzy7/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1fjbbqnzy7","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
+	(5, 1798357292757, 1798357292839, 11, 0, 'tickets', 'asking~20xar3rh8h/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~20xar3rh8h","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast.holdfast_queue_pending VALUES
+	(14574894218465, 0, 1798357291950, 5),
+	(14574894218465, 1, 1798357291950, 7),
+	(14574894218465, 2, 1798357291950, 1),
+	(14574894218465, 3, 1798357291950, 1);
+INSERT INTO holdfast.holdfast_queue_topic VALUES
+	('replies', 0, 0),
+	('orders', 0, 0),
+	('tickets', 0, 0);
+INSERT INTO holdfast.holdfast_replica_member VALUES
+	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL);
+INSERT INTO holdfast.holdfast_replica_record VALUES
+	('cart', 'ada', '[["berlin",1798357294159001]]', '[["berlin",1798357294159001,{"at":"01a2b6729c51-0000-berlin","value":"soup"}]]', 0, 18, 862200584952, 1798357294163, 0);
+INSERT INTO holdfast.holdfast_saga VALUES
+	(142911036663194, 1798357291786, NULL, NULL, 315360000000, 0, 0, 'delayed', 'checkout', 'checkout/13', NULL, NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, NULL, NULL, 1798443691786, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(142600030849940, 1798357291799, NULL, NULL, 2592000000, 0, 0, '92ec3b33-067d-4fa7-8f6f-9c018a56d792', 'index', 'index/1', NULL, NULL, '', 'page', NULL, 'hBSe1SrjMv-5LVbU', '"last"', NULL, NULL, 0, 0, 0, 0, 0, 0, NULL, NULL, 1798443691812, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(1486745487285, 1798357291714, NULL, NULL, 315360000000, 0, 0, 'waiting', 'checkout', 'checkout/10', NULL, NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1798357292283, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(130596060337063, 1798357291700, NULL, NULL, 315360000000, 0, 0, 'sleeping', 'checkout', 'checkout/10', NULL, NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, 1798443692702, NULL, 1798357292283, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(131750904737211, 1798357291707, NULL, NULL, 315360000000, 0, 0, 'parent', 'checkout', 'checkout/2', NULL, NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1798357292283, NULL, 'running', NULL, 'saga "parent/child"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(218389614848652, 1798357291720, NULL, NULL, 315360000000, 0, 0, 'signalled', 'checkout', 'checkout/15', NULL, NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1798357292283, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(145390178921407, 1798357291740, NULL, NULL, 315360000000, 0, 0, 'cancelled', 'checkout', 'checkout/15', NULL, NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1798357292283, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(205729337483009, 1798357291734, NULL, NULL, 315360000000, 0, 0, 'asking', 'checkout', 'checkout/11', NULL, NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1798357292283, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(126273052491570, 1798357291691, NULL, NULL, 315360000000, 0, 0, 'completed', 'checkout', 'checkout/0', NULL, NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1798357292283, 1798357293010, 'completed', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(85188430268744, 1798357292655, NULL, 131750904737211, 315360000000, 0, 0, 'parent/child', 'child', 'child/8', 'parent', NULL, NULL, NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, 1798443693030, NULL, 1798357292852, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(191547273068424, 1798357291773, NULL, NULL, 315360000000, 0, 0, 'stuck', 'checkout', 'checkout/2', NULL, NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1798357292283, NULL, 'stuck', NULL, '{"group":"ad87ef1434","headline":"compensate of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"compensate of step \"reserve\"","position":"0","phase":"compensate"}', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(199188434514427, 1798357291761, NULL, NULL, 315360000000, 0, 0, 'compensating', 'checkout', 'checkout/13', NULL, NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, 1798357293860, 2, 1798357294085, NULL, 'compensating', NULL, 'retry of compensate "reserve"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(204391010945989, 1798357291753, NULL, NULL, 315360000000, 0, 0, 'retrying', 'checkout', 'checkout/2', NULL, NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, 1798357293920, 2, 1798357294085, NULL, 'running', NULL, 'retry of do "charge"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(118490194711875, 1798357294084, NULL, NULL, 315360000000, 0, 0, 'crashed', 'checkout', 'checkout/0', NULL, NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, 1798357294084, 2, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(246511087004164, 1798357294169, NULL, NULL, 315360000000, 0, 0, 'new', 'checkout', 'checkout/0', NULL, NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, 1798357294169, 2, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT);
+INSERT INTO holdfast.holdfast_saga_call VALUES
+	(126273052491570, 1798357292341, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798357292606, NULL),
+	(130596060337063, 1798357292341, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798357292615, NULL),
+	(131750904737211, 1798357292341, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798357292626, NULL),
+	(1486745487285, 1798357292341, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798357292627, NULL),
+	(126273052491570, 1798357292637, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798357292675, NULL),
+	(1486745487285, 1798357292657, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798357292697, NULL),
+	(130596060337063, 1798357292664, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798357292697, NULL),
+	(131750904737211, 1798357292673, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798357292697, NULL),
+	(130596060337063, 1798357292702, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, 1798443692702, 1798357292702, NULL),
+	(131750904737211, 1798357292703, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL),
+	(218389614848652, 1798357292341, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798357292734, NULL),
+	(145390178921407, 1798357292341, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798357292747, NULL),
+	(204391010945989, 1798357292341, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798357292751, NULL),
+	(205729337483009, 1798357292341, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798357292755, NULL),
+	(218389614848652, 1798357292754, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798357292762, NULL),
+	(204391010945989, 1798357292758, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', 1798438562849, NULL, NULL),
+	(145390178921407, 1798357292757, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798357292784, NULL),
+	(191547273068424, 1798357292962, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798357293015, NULL),
+	(199188434514427, 1798357292989, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798357293015, NULL),
+	(191547273068424, 1798357293016, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, 1798357293016, NULL),
+	(199188434514427, 1798357293017, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, 1798357293017, NULL),
+	(205729337483009, 1798357292762, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798357292793, NULL),
+	(145390178921407, 1798357292788, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL),
+	(205729337483009, 1798357292794, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL),
+	(85188430268744, 1798357293030, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, 1798443693030, 1798357293030, NULL),
+	(199188434514427, 1798357292341, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', 1798441427219, 1798357292916, NULL),
+	(191547273068424, 1798357292341, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798357292918, NULL),
+	(126273052491570, 1798357292681, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, 1798357292989, NULL),
+	(118490194711875, 1798357294088, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798357294119, NULL),
+	(118490194711875, 1798357294128, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL);
+INSERT INTO holdfast.holdfast_saga_schedule VALUES
+	('report', 1798357291959, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:8621:9:7fd85985-26a9"}]', NULL, NULL);
+INSERT INTO holdfast.holdfast_saga_signal VALUES
+	(1798357294170368, 'signalled', 218389614848652, 'checkout/15', 'approved', '3f0eb7f3-4222-4e46-9664-9413277c333b', 'null', 1798357294170, NULL),
+	(1798357294174279, 'cancelled', 145390178921407, 'checkout/15', '/cancel', 'c2103733-2756-4599-89cf-01f3cfde169a', NULL, 1798357294174, NULL);
+INSERT INTO holdfast.holdfast_schema VALUES
+	(1, 1, 1);
+INSERT INTO public.effect VALUES
+	('request', ''),
+	('completed reserve', ''),
+	('sleeping reserve', ''),
+	('parent reserve', ''),
+	('waiting reserve', ''),
+	('signalled reserve', ''),
+	('asking reserve', ''),
+	('retrying reserve', ''),
+	('cancelled reserve', ''),
+	('compensating reserve', ''),
+	('stuck reserve', ''),
+	('completed ship', ''),
+	('billing handled', ''),
+	('asking cook', '["replies","asking~20xar3rh8h","cook"]'),
+	('cancelled cook', '["replies","cancelled~1fjbbqnzy7","cook"]'),
+	('crashed reserve', ''),
+	('given', '{"key":"3e33c744-8a1e-878f-af91-e40c42f69171","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4MzU3Mjk0MTU5MDAxXV0","id":"7825488622542424286","token":"1798357293465000"}');
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798357290459675, true);
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_later_id_seq', 1, true);
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_sequence_seq', 8, true);
+ALTER TABLE ONLY holdfast.holdfast_audit
+    ADD CONSTRAINT holdfast_audit_pkey PRIMARY KEY (id);
+ALTER TABLE ONLY holdfast.holdfast_consumer
+    ADD CONSTRAINT holdfast_consumer_pkey PRIMARY KEY (topic, name);
+ALTER TABLE ONLY holdfast.holdfast_dead_letter
+    ADD CONSTRAINT holdfast_dead_letter_pkey PRIMARY KEY (id);
+ALTER TABLE ONLY holdfast.holdfast_fence
+    ADD CONSTRAINT holdfast_fence_pkey PRIMARY KEY (resource);
+ALTER TABLE ONLY holdfast.holdfast_heartbeat
+    ADD CONSTRAINT holdfast_heartbeat_pkey PRIMARY KEY (id, beat);
+ALTER TABLE ONLY holdfast.holdfast_history
+    ADD CONSTRAINT holdfast_history_pkey PRIMARY KEY (slot);
+ALTER TABLE ONLY holdfast.holdfast_id_counter
+    ADD CONSTRAINT holdfast_id_counter_pkey PRIMARY KEY (name, instance);
+ALTER TABLE ONLY holdfast.holdfast_idempotency_record
+    ADD CONSTRAINT holdfast_idempotency_record_pkey PRIMARY KEY (scope, id, phase);
+ALTER TABLE ONLY holdfast.holdfast_inbox_attempt
+    ADD CONSTRAINT holdfast_inbox_attempt_pkey PRIMARY KEY (scope, id, phase);
+ALTER TABLE ONLY holdfast.holdfast_inbox_parked
+    ADD CONSTRAINT holdfast_inbox_parked_pkey PRIMARY KEY (message_id, scope, topic);
+ALTER TABLE ONLY holdfast.holdfast_inbox_session
+    ADD CONSTRAINT holdfast_inbox_session_pkey PRIMARY KEY (scope, partition_no);
+ALTER TABLE ONLY holdfast.holdfast_lease
+    ADD CONSTRAINT holdfast_lease_pkey PRIMARY KEY (scope, name);
+ALTER TABLE ONLY holdfast.holdfast_lock
+    ADD CONSTRAINT holdfast_lock_pkey PRIMARY KEY (name);
+ALTER TABLE ONLY holdfast.holdfast_outbox_floor
+    ADD CONSTRAINT holdfast_outbox_floor_pkey PRIMARY KEY (name, version);
+ALTER TABLE ONLY holdfast.holdfast_outbox_key_queue
+    ADD CONSTRAINT holdfast_outbox_key_queue_pkey PRIMARY KEY (key_queue, name);
+ALTER TABLE ONLY holdfast.holdfast_outbox_later
+    ADD CONSTRAINT holdfast_outbox_later_pkey PRIMARY KEY (id);
+ALTER TABLE ONLY holdfast.holdfast_outbox_parked
+    ADD CONSTRAINT holdfast_outbox_parked_pkey PRIMARY KEY (partition_no, sequence);
+ALTER TABLE ONLY holdfast.holdfast_outbox
+    ADD CONSTRAINT holdfast_outbox_pkey PRIMARY KEY (name, partition_no, sequence);
+ALTER TABLE ONLY holdfast.holdfast_placement
+    ADD CONSTRAINT holdfast_placement_pkey PRIMARY KEY (subject);
+ALTER TABLE ONLY holdfast.holdfast_queue_group
+    ADD CONSTRAINT holdfast_queue_group_pkey PRIMARY KEY (id);
+ALTER TABLE ONLY holdfast.holdfast_queue_group
+    ADD CONSTRAINT holdfast_queue_group_topic_group_name_key UNIQUE (topic, group_name);
+ALTER TABLE ONLY holdfast.holdfast_queue_head
+    ADD CONSTRAINT holdfast_queue_head_pkey PRIMARY KEY (id);
+ALTER TABLE ONLY holdfast.holdfast_queue_message
+    ADD CONSTRAINT holdfast_queue_message_pkey PRIMARY KEY (topic, log_offset);
+ALTER TABLE ONLY holdfast.holdfast_queue_pending
+    ADD CONSTRAINT holdfast_queue_pending_pkey PRIMARY KEY (group_id, partition_no, log_offset);
+ALTER TABLE ONLY holdfast.holdfast_queue_topic
+    ADD CONSTRAINT holdfast_queue_topic_pkey PRIMARY KEY (topic);
+ALTER TABLE ONLY holdfast.holdfast_replica_ack
+    ADD CONSTRAINT holdfast_replica_ack_pkey PRIMARY KEY (change_id, replica);
+ALTER TABLE ONLY holdfast.holdfast_replica_conflict
+    ADD CONSTRAINT holdfast_replica_conflict_pkey PRIMARY KEY (id);
+ALTER TABLE ONLY holdfast.holdfast_replica_member
+    ADD CONSTRAINT holdfast_replica_member_pkey PRIMARY KEY (replica);
+ALTER TABLE ONLY holdfast.holdfast_replica_record
+    ADD CONSTRAINT holdfast_replica_record_pkey PRIMARY KEY (collection, record_key);
+ALTER TABLE ONLY holdfast.holdfast_saga_call
+    ADD CONSTRAINT holdfast_saga_call_pkey PRIMARY KEY (incarnation, "position");
+ALTER TABLE ONLY holdfast.holdfast_saga_flow
+    ADD CONSTRAINT holdfast_saga_flow_pkey PRIMARY KEY (flow_key);
+ALTER TABLE ONLY holdfast.holdfast_saga
+    ADD CONSTRAINT holdfast_saga_pkey PRIMARY KEY (id);
+ALTER TABLE ONLY holdfast.holdfast_saga_schedule
+    ADD CONSTRAINT holdfast_saga_schedule_pkey PRIMARY KEY (name);
+ALTER TABLE ONLY holdfast.holdfast_saga_signal
+    ADD CONSTRAINT holdfast_saga_signal_pkey PRIMARY KEY (incarnation, name, id);
+ALTER TABLE ONLY holdfast.holdfast_schema
+    ADD CONSTRAINT holdfast_schema_pkey PRIMARY KEY (id);
+ALTER TABLE ONLY holdfast.holdfast_two_phase_log
+    ADD CONSTRAINT holdfast_two_phase_log_pkey PRIMARY KEY (name);
+ALTER TABLE ONLY holdfast.holdfast_two_phase
+    ADD CONSTRAINT holdfast_two_phase_pkey PRIMARY KEY (id);
+ALTER TABLE ONLY holdfast.holdfast_two_phase_pruned
+    ADD CONSTRAINT holdfast_two_phase_pruned_pkey PRIMARY KEY (log, participant);
+ALTER TABLE ONLY holdfast.holdfast_two_phase_receipt
+    ADD CONSTRAINT holdfast_two_phase_receipt_pkey PRIMARY KEY (log, participant, begun_at_ms, id);
+CREATE INDEX holdfast_audit_state ON holdfast.holdfast_audit USING btree (state, at_ms, id);
+CREATE INDEX holdfast_dead_letter_cause ON holdfast.holdfast_dead_letter USING btree (topic, cause, failed_at_ms, id);
+CREATE INDEX holdfast_dead_letter_in_order ON holdfast.holdfast_dead_letter USING btree (source, topic, partition_no) WHERE (is_overtaken = 0);
+CREATE INDEX holdfast_dead_letter_key ON holdfast.holdfast_dead_letter USING btree (substr(message_key, 1, 200), failed_at_ms, id);
+CREATE INDEX holdfast_dead_letter_retry ON holdfast.holdfast_dead_letter USING btree (source, topic, failed_at_ms) WHERE (retry_requested = 1);
+CREATE INDEX holdfast_dead_letter_source ON holdfast.holdfast_dead_letter USING btree (source, failed_at_ms, id);
+CREATE INDEX holdfast_dead_letter_topic ON holdfast.holdfast_dead_letter USING btree (topic, failed_at_ms, id);
+CREATE INDEX holdfast_idempotency_record_barrier ON holdfast.holdfast_idempotency_record USING btree (scope, ((recorded_at_ms + retention_ms))) WHERE (scope ~~ 'participant/saga/%'::text);
+CREATE INDEX holdfast_idempotency_record_expiry ON holdfast.holdfast_idempotency_record USING btree (((recorded_at_ms + retention_ms))) WHERE (scope !~~ 'participant/saga/%'::text);
+CREATE INDEX holdfast_inbox_attempt_started ON holdfast.holdfast_inbox_attempt USING btree (started_at_ms);
+CREATE INDEX holdfast_inbox_parked_key_queue ON holdfast.holdfast_inbox_parked USING btree (partition_no, scope, topic, key_queue, sequence);
+CREATE INDEX holdfast_inbox_parked_request ON holdfast.holdfast_inbox_parked USING btree (scope) WHERE (request IS NOT NULL);
+CREATE INDEX holdfast_lease_member ON holdfast.holdfast_lease USING btree (name) WHERE (name = owner);
+CREATE INDEX holdfast_lock_held ON holdfast.holdfast_lock USING btree (name) WHERE (entries <> '[]'::jsonb);
+CREATE INDEX holdfast_outbox_key_queue_due ON holdfast.holdfast_outbox_key_queue USING btree (partition_no, name, due_at_ms);
+CREATE INDEX holdfast_outbox_later_due ON holdfast.holdfast_outbox_later USING btree (partition_no, name, due_at_ms, id);
+CREATE INDEX holdfast_outbox_later_message ON holdfast.holdfast_outbox_later USING btree (message_id);
+CREATE INDEX holdfast_outbox_parked_key_queue ON holdfast.holdfast_outbox_parked USING btree (key_queue, name, sequence);
+CREATE INDEX holdfast_queue_topic_swept ON holdfast.holdfast_queue_topic USING btree (topic) WHERE (first_offset > 0);
+CREATE INDEX holdfast_replica_ack_at ON holdfast.holdfast_replica_ack USING btree (at_ms);
+CREATE INDEX holdfast_replica_conflict_at ON holdfast.holdfast_replica_conflict USING btree (at_ms, id);
+CREATE INDEX holdfast_replica_conflict_expiry ON holdfast.holdfast_replica_conflict USING btree (((at_ms + retention_ms)));
+CREATE INDEX holdfast_replica_conflict_key ON holdfast.holdfast_replica_conflict USING btree (record_key, at_ms, id);
+CREATE INDEX holdfast_replica_conflict_of ON holdfast.holdfast_replica_conflict USING btree (collection, at_ms, id);
+CREATE UNIQUE INDEX holdfast_replica_member_self ON holdfast.holdfast_replica_member USING btree (is_self) WHERE (is_self = 1);
+CREATE INDEX holdfast_replica_record_bucket ON holdfast.holdfast_replica_record USING btree (bucket, collection, record_key, digest);
+CREATE INDEX holdfast_replica_record_dead ON holdfast.holdfast_replica_record USING btree (((changed_at_ms + retention_ms))) WHERE (dead = 1);
+CREATE INDEX holdfast_saga_cause ON holdfast.holdfast_saga USING btree (name, cause, started_at_ms, id) WHERE (cause IS NOT NULL);
+CREATE INDEX holdfast_saga_deadline ON holdfast.holdfast_saga USING btree (name, deadline_at_ms) WHERE ((deadline_at_ms IS NOT NULL) AND (poll_at_ms IS NOT NULL) AND (cancel = 0));
+CREATE UNIQUE INDEX holdfast_saga_debounce ON holdfast.holdfast_saga USING btree (name, debounce_key, NULLIF(begun, 1)) WHERE ((debounce_key IS NOT NULL) AND (ended_at_ms IS NULL));
+CREATE INDEX holdfast_saga_ended ON holdfast.holdfast_saga USING btree (ended_at_ms) WHERE (ended_at_ms IS NOT NULL);
+CREATE INDEX holdfast_saga_expiry ON holdfast.holdfast_saga USING btree ((((ended_at_ms + retention_ms) + kept_ms))) WHERE (((ended_at_ms + retention_ms) + kept_ms) IS NOT NULL);
+CREATE INDEX holdfast_saga_flow_expiry ON holdfast.holdfast_saga_flow USING btree (((window_at_ms + window_ms)));
+CREATE INDEX holdfast_saga_flow_key ON holdfast.holdfast_saga USING btree (name, held_at_ms, flow_key) WHERE ((flow_key IS NOT NULL) AND (held_epoch IS NOT NULL));
+CREATE INDEX holdfast_saga_interrupted ON holdfast.holdfast_saga USING btree (name) WHERE (interruptions >= 3);
+CREATE INDEX holdfast_saga_limited ON holdfast.holdfast_saga USING btree (name, urgency, flow_key, poll_at_ms) WHERE ((poll_at_ms IS NOT NULL) AND (flow_key IS NOT NULL));
+CREATE INDEX holdfast_saga_poll ON holdfast.holdfast_saga USING btree (partition_name, poll_at_ms) WHERE ((poll_at_ms IS NOT NULL) AND (urgency >= 0));
+CREATE INDEX holdfast_saga_signal_order ON holdfast.holdfast_saga_signal USING btree (incarnation, number);
+CREATE INDEX holdfast_saga_signal_unread ON holdfast.holdfast_saga_signal USING btree (unread_in, number) WHERE (unread_in IS NOT NULL);
+CREATE INDEX holdfast_saga_status ON holdfast.holdfast_saga USING btree (status, name, started_at_ms, id) WHERE (status IS NOT NULL);
+CREATE INDEX holdfast_saga_urgency ON holdfast.holdfast_saga USING btree (partition_name, urgency, poll_at_ms) WHERE (poll_at_ms IS NOT NULL);
+CREATE INDEX holdfast_two_phase_expiry ON holdfast.holdfast_two_phase USING btree (((begun_at_ms + retention_ms))) WHERE ((decision = 'abort'::text) AND (finished_at_ms IS NOT NULL));
+CREATE INDEX holdfast_two_phase_finished ON holdfast.holdfast_two_phase USING btree (log, decision, begun_at_ms, id) WHERE (finished_at_ms IS NOT NULL);
+CREATE INDEX holdfast_two_phase_open ON holdfast.holdfast_two_phase USING btree (log, begun_at_ms, id) WHERE (finished_at_ms IS NULL);

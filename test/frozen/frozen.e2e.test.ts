@@ -1,0 +1,84 @@
+/** Every version must finish the work that released versions have left. Never edit a dump, or make it again. */
+import { readdirSync, readFileSync } from 'node:fs'
+import { holdfast } from 'holdfast'
+import { createAdmin } from 'holdfast/admin'
+import { createLocks, fence } from 'holdfast/lock'
+import { advance } from 'holdfast/testing'
+import { expect, it, onTestFinished } from 'vitest'
+import manifest from '../../packages/holdfast/package.json' with { type: 'json' }
+import { tempFolder } from '../support/files.ts'
+import { freshPool } from '../support/postgres.ts'
+import { openSqlite } from '../support/sqlite.ts'
+import { DAY_MS, OPTIONS, openShop, RECEIPT } from './shop.ts'
+
+const dumps = readdirSync(new URL('dumps', import.meta.url))
+const EVENTS = 'handled dead parked behind unsent delayed later'.split(' ')
+const SHIPPED = 'completed sleeping parent waiting signalled asking retrying delayed crashed new'.split(' ')
+const RELEASED = ['cancelled', 'compensating', 'stuck']
+
+/** Returns the URL of a new database with the contents of the dump. */
+async function restore(dump: string): Promise<string> {
+  const text = readFileSync(new URL(`dumps/${dump}`, import.meta.url), 'utf8')
+  if (dump.endsWith('.postgres.sql')) {
+    const database = await freshPool()
+    onTestFinished(() => database.drop())
+    await database.pool.query(text)
+    return database.url
+  }
+  const folder = tempFolder('frozen')
+  onTestFinished(() => folder.remove())
+  const database = openSqlite(folder.file('db'))
+  database.exec(text)
+  database.close()
+  return `sqlite:${folder.file('db')}`
+}
+
+it.each(['postgres', 'sqlite'])('has a dump of this version on %s', (dialect) => {
+  expect(dumps).toContain(`${manifest.version}.${dialect}.sql`)
+})
+
+it.each(dumps)('migrates %s and finishes its work', async (dump) => {
+  const hf = holdfast(await restore(dump), OPTIONS)
+  onTestFinished(() => hf.close())
+  await hf.migrate()
+  const calls = new Map<string, string | undefined>()
+  const shop = openShop(hf, (what, key) => void calls.set(what, key))
+  const before = new Map((await shop.effects()).map(({ what, detail }) => [what, detail]))
+  const given = JSON.parse(before.get('given') as string)
+
+  expect(await shop.request()).toEqual(RECEIPT)
+  await shop.publish('handled')
+  await shop.publish('later', 'parked')
+  await shop.checkout.start(hf, 'completed', { id: 'completed' })
+  await shop.checkout.get('waiting').signal('approved', null)
+  await shop.reply(before.get('asking cook') as string)
+  const [admin, operator] = [createAdmin(hf), { actor: 'ada' }]
+  await admin.run({ action: 'dead-letters.retry', filter: { all: true } }, operator)
+  await admin.run({ action: 'sagas.retry', filter: { state: 'stuck' } }, operator)
+  await advance(hf.worker([...shop.work, shop.mail]), 2 * DAY_MS)
+
+  const effects = (await shop.effects()).map(({ what }) => what)
+  expect(effects).toContain('report')
+  expect(effects.filter((what) => what !== 'report').sort()).toEqual(
+    [
+      ...['given', 'request', 'index last', 'asking cook', 'cancelled cook', 'cancelled withdraw'],
+      ...EVENTS.flatMap((name) => [`billing ${name}`, `mail ${name}`]),
+      ...SHIPPED.flatMap((id) => [`${id} reserve`, `${id} ship`]),
+      ...RELEASED.flatMap((id) => [`${id} reserve`, `${id} release`]),
+    ].sort(),
+  )
+  const ofOneKey = ['parked', 'behind', 'unsent', 'later'].map((name) => `billing ${name}`)
+  expect([...calls.keys()].filter((what) => ofOneKey.includes(what))).toEqual(ofOneKey)
+  expect(calls.get('crashed charge')).toBe(given.key)
+  for (const id of SHIPPED) expect(await shop.checkout.get(id).result()).toEqual(RECEIPT)
+
+  expect(shop.ids.decode(await shop.ids.next()).sequence).toBeGreaterThan(
+    shop.ids.decode(BigInt(given.id)).sequence,
+  )
+  await using lock = await createLocks(hf).acquire('import')
+  expect(lock.token).toBeGreaterThan(BigInt(given.token))
+  await hf.transaction((tx) => fence(hf, tx, lock))
+  expect((await shop.replica.get('cart', 'ada')).values).toEqual(['soup'])
+  await hf.transaction((tx) => shop.replica.put(tx, 'cart', 'ada', 'curry', { context: given.context }))
+  expect((await shop.replica.get('cart', 'ada')).values).toEqual(['curry'])
+})
