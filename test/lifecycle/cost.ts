@@ -12,8 +12,10 @@ const PADDING = 'x'.repeat(1_700)
 /** The planner rightly scans a table of this many pages. */
 const FEW_PAGES = 30
 
-/** By the id of the statement. After a reset, its text may or may not contain its constants. */
-export type Cost = Map<string, { query: string; pages: number; calls: number }>
+/** After a reset, the text of a statement may or may not contain its constants. Its id changes in a move. */
+const CONSTANT = String.raw`[$-]?\m\d+(\.\d+)?|'[^']*'|\m(null|true|false)\M`
+
+export type Cost = Map<string, { pages: number; calls: number }>
 
 function importer({ shop: { hf } }: Production) {
   const topic = hf.topic('imports', {
@@ -47,11 +49,11 @@ function importer({ shop: { hf } }: Production) {
 async function costOf({ database }: Production, work: () => Promise<unknown>): Promise<Cost> {
   await database.query('select pg_stat_statements_reset()')
   for (let i = 0; i < ROUNDS; i++) await work()
-  const rows = await database.query<{ queryid: string; query: string; pages: number; calls: number }>(
-    `select queryid, min(query) as query, sum(shared_blks_hit + shared_blks_read)::int as pages, sum(calls)::int as calls
-      from pg_stat_statements where query like '%holdfast%' group by queryid`,
+  const rows = await database.query<{ query: string; pages: number; calls: number }>(
+    `select regexp_replace(query, $r$${CONSTANT}$r$, '?', 'g') as query, sum(shared_blks_hit + shared_blks_read)::int as pages, sum(calls)::int as calls
+      from pg_stat_statements where query like '%holdfast%' group by 1`,
   )
-  return new Map(rows.map((row) => [row.queryid, row]))
+  return new Map(rows.map((row) => [row.query, row]))
 }
 
 /** The workers must be stopped. Afterwards the rows have expired and were deleted, so the tables turn over. */
@@ -90,8 +92,8 @@ export async function checkCostUnderSnapshot(production: Production): Promise<vo
 
 /** The number of polls depends on timing, so a statement must have grown both in total and per call. */
 export function compareCost({ ledger }: Production, before: Cost, after: Cost): void {
-  for (const [id, { query, pages, calls }] of after) {
-    const first = before.get(id) ?? { pages: 0, calls: 1 }
+  for (const [query, { pages, calls }] of after) {
+    const first = before.get(query) ?? { pages: 0, calls: 1 }
     if (pages > 3 * first.pages && pages / calls > 3 * Math.max(FEW_PAGES, first.pages / first.calls))
       ledger.report(
         'cost stays flat',

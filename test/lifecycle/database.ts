@@ -1,14 +1,16 @@
-/** A PostgreSQL server whose clock can jump. libfaketime shifts it, so all processes see the same time. */
+/** A PostgreSQL server whose clock can jump. All processes see the same time. */
 
 import { execFile } from 'node:child_process'
-import { chmodSync, existsSync, readdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { chmodSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import pg from 'pg'
 import { tempFolder } from '../support/files.ts'
 import { debianPostgres, type PostgresServer, startPostgres } from '../support/postgres-server.ts'
 import { until } from '../support/wait.ts'
 
+const CLOCK_SOURCE = fileURLToPath(new URL('shifted-clock.c', import.meta.url))
 const run = (program: string, args: string[]) => promisify(execFile)(join(debianPostgres(), program), args)
 
 export class Database {
@@ -23,26 +25,23 @@ export class Database {
   readonly now = (): number => Date.now() + this.#aheadMs
 
   async start(): Promise<void> {
-    const library = readdirSync('/usr/lib')
-      .map((folder) => `/usr/lib/${folder}/faketime/libfaketime.so.1`)
-      .find(existsSync)
-    if (library === undefined) throw new Error("the lifecycle test needs Debian's package libfaketime")
+    const library = this.#folder.file('shifted-clock.so')
+    await promisify(execFile)('gcc', ['-shared', '-fPIC', '-o', library, CLOCK_SOURCE])
     chmodSync(this.#folder.path, 0o755)
     this.jump(0)
     this.#server = await startPostgres({ shared_preload_libraries: 'pg_stat_statements' }, debianPostgres(), {
       LD_PRELOAD: library,
-      FAKETIME_TIMESTAMP_FILE: this.#folder.file('clock'),
-      FAKETIME_NO_CACHE: '1',
-      FAKETIME_DONT_FAKE_MONOTONIC: '1',
-      NO_FAKE_STAT: '1',
+      CLOCK_SHIFT_FILE: this.#folder.file('clock'),
     })
   }
 
   /** Moves the clock forward by whole seconds. */
   jump(ms: number): void {
     this.#aheadMs += Math.round(ms / 1_000) * 1_000
-    writeFileSync(this.#folder.file('next'), `+${this.#aheadMs / 1_000}\n`)
-    renameSync(this.#folder.file('next'), this.#folder.file('clock'))
+    // The server has mapped the file, so it must be neither replaced nor truncated.
+    writeFileSync(this.#folder.file('clock'), BigInt64Array.of(BigInt(this.#aheadMs / 1_000)), {
+      flag: this.#server ? 'r+' : 'w',
+    })
   }
 
   /** Dumps the database and restores it on a new server. Logical replication would omit the sequences. */
