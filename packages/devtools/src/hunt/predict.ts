@@ -8,7 +8,7 @@
  * the rank of a pair, and the search decides whether there is a race.
  *
  * No limit drops a suspect. A combination of calls is omitted only if another has the same SQL and statuses.
- * What the time limit leaves unsearched has no verdict.
+ * A combination that the time limit leaves out has no verdict.
  *
  * @see Warszawski, Bailis 2017, ACIDRain: Concurrency-Related Attacks on Database-Backed Web Applications
  */
@@ -41,7 +41,7 @@ export interface Pair {
   readonly variants: readonly Variant[]
 }
 
-/** Of combinations with the same SQL, the most suspicious is searched. It is chosen among this many near ones. */
+/** Of combinations with the same SQL, the most suspicious is searched. After this many, only the nearest are rated. */
 const CANDIDATES = 100
 /** If a pair has fewer different refusals than this, equal ones are searched too. */
 const REFUSALS = 8
@@ -121,6 +121,8 @@ export function writtenTables(statements: readonly StepStatement[], catalog: Sql
 }
 
 interface Use extends StepAccess {
+  /** Equal for uses that have the same conflicts. */
+  readonly id: string
   readonly writes: boolean
   readonly inserts: boolean
   /** False if the statement only joins this table, or only sets columns such as `updated_at`. */
@@ -143,6 +145,10 @@ type Suspect = Suspicion & Readonly<Record<'a' | 'b', Profile>>
 
 const byScore = (a: { score: number }, b: { score: number }): number => b.score - a.score
 
+function bySuspicion(x: Suspect, y: Suspect): number {
+  return byScore(x, y) || distance(x.a.call, x.b.call) - distance(y.a.call, y.b.call)
+}
+
 function pairOf(
   id: string,
   ones: readonly Profile[],
@@ -150,7 +156,7 @@ function pairOf(
   calls: readonly RecordedCall[],
 ): (Pair & Suspicion)[] {
   const kinds = suspectsOf(ones, others)
-  const examples = kinds.flatMap((all) => all.slice(0, 1)).sort(byScore)
+  const examples = kinds.flatMap((all) => all.slice(0, 1)).sort(bySuspicion)
   const chosen = [
     ...new Set([
       ...varied(examples, ({ a, b }) => String(a === b), examples.length),
@@ -182,26 +188,43 @@ function startAlike(a: RecordedCall, b: RecordedCall): boolean {
 
 /** Returns the suspected combinations of two kinds, in groups with the same SQL and statuses, the best first. */
 function suspectsOf(ones: readonly Profile[], others: readonly Profile[]): Suspect[][] {
-  const [own = [], theirs = []] = [ones, others].map(([one]) =>
-    one?.uses.map((use) => ({ ...use, keys: new Map() })),
-  )
-  if (!own.some((use) => theirs.some((other) => conflicts(use, other)))) return []
-  const combinations = ones
-    .flatMap((a, at) => (ones === others ? others.slice(at) : others).map((b) => ({ a, b })))
-    .sort((x, y) => distance(x.a.call, x.b.call) - distance(y.a.call, y.b.call))
-  // Different code can send the same SQL, so each label is searched against itself.
-  const groups = grouped(
-    combinations,
-    ({ a, b }) => `${a.path} ${b.path} ${a === b ? a.call.name : a.user === b.user}`,
-  )
-  return [...groups.values()].map((all) => {
-    const suspects: Suspect[] = []
-    for (const { a, b } of all) {
+  const groups = new Map<string, { readonly suspects: Suspect[]; nearest: number }>()
+  const rivalsOf = indexByRows(others)
+  for (const a of ones)
+    for (const b of rivalsOf(a)) {
+      if (ones === others && b.call.id < a.call.id) continue
+      // Different code can send the same SQL, so each label is searched against itself.
+      const key = `${a.call.status} ${b.call.status} ${a === b ? a.call.name : a.user === b.user}`
+      const group = groups.get(key) ?? { suspects: [], nearest: Number.POSITIVE_INFINITY }
+      if (group.suspects.length >= CANDIDATES && distance(a.call, b.call) > group.nearest) continue
       const found = suspicion(a, b)
-      if (found.score > 0 && suspects.push({ a, b, ...found }) === CANDIDATES && a !== b) break
+      if (found.score === 0) continue
+      group.suspects.push({ a, b, ...found })
+      group.nearest = Math.min(group.nearest, distance(a.call, b.call))
+      groups.set(key, group)
     }
-    return suspects.sort(byScore)
-  })
+  return [...groups.values()].map(({ suspects }) => suspects.sort(bySuspicion))
+}
+
+/** Returns a function that finds the calls in conflict with a call. Equal uses of rows are compared only once. */
+function indexByRows(all: readonly Profile[]): (one: Profile) => Set<Profile> {
+  const uses = all.flatMap((profile) => profile.uses.map((use) => ({ profile, use })))
+  const groups = [...grouped(uses, ({ use }) => use.id).values()]
+  const known = new Map<string, Profile[]>()
+  const byTable = grouped(groups, ([one]) => one?.use.table ?? '')
+  const onTable = (table: string) => byTable.get(table) ?? []
+  const find = (use: Use): Profile[] =>
+    (use.table === ANY_TABLE ? groups : onTable(use.table).concat(onTable(ANY_TABLE)))
+      .filter((same) => same[0] && conflicts(use, same[0].use))
+      .flatMap((same) => same.map(({ profile }) => profile))
+  return (one) => {
+    const rivals = new Set<Profile>()
+    for (const use of one.uses) {
+      if (!known.has(use.id)) known.set(use.id, find(use))
+      for (const rival of known.get(use.id) ?? []) rivals.add(rival)
+    }
+    return rivals
+  }
 }
 
 /**
@@ -225,7 +248,6 @@ function suspicion(a: Profile, b: Profile): Suspicion {
   const isNear = a.call.script === b.call.script
   const hasOperation = a.call.operation !== undefined || b.call.operation !== undefined
   if ((hasOperation && !isNear) || (isSerializable(a) && isSerializable(b))) return { score: 0, table: '' }
-  if (!a.uses.some((use) => b.uses.some((other) => conflicts(use, other)))) return { score: 0, table: '' }
   const [high, low] = [exposure(a, b), exposure(b, a)].sort(byScore) as [Suspicion, Suspicion]
   const isSameKind = a.path === b.path
   const isDoubtful = [a, b].some(({ call }) => call.obstacles.size > 0 || call.status >= 400)
@@ -276,7 +298,7 @@ function pointsOf({
 }
 
 function conflicts(a: Use, b: Use): boolean {
-  if (!mayTouchSameRow(a, b)) return false
+  if (!(a.writes || b.writes || a.locks) || !mayTouchSameRow(a, b)) return false
   if (a.inserts && b.inserts) return a.yields || b.yields
   return (a.locks && b.locks) || (a.writes && changesColumnsOf(a, b)) || (b.writes && changesColumnsOf(b, a))
 }
@@ -284,6 +306,15 @@ function conflicts(a: Use, b: Use): boolean {
 function usesOf({ statements, state }: RecordedCall): Use[] {
   return stepAccessesOf(statements, state?.catalog ?? EMPTY_CATALOG).map((access, index, all) => ({
     ...access,
+    id: digest([
+      access.table,
+      access.kind,
+      access.columns,
+      access.sets,
+      access.locks,
+      access.yields,
+      ...access.keys,
+    ]),
     writes: isWrite(access),
     inserts: access.kind === 'insert',
     isMain: all[index - 1]?.at !== access.at && !access.sets?.every(isBookkeeping),

@@ -25,7 +25,7 @@ it.each([
   expect(cacheWith('after').recall(pair, [])?.kind).toBe(kind)
 })
 
-it('recalls a verdict although Django names its savepoints anew in each run', async () => {
+it('recalls a verdict although Django names its savepoints differently in each run', async () => {
   await loadSqlParser()
   const folder = tempFolder('hunt')
   onTestFinished(() => folder.remove())

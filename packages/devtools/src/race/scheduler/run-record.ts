@@ -1,4 +1,4 @@
-/** What the scheduler is told about a schedule, and what it records. */
+/** The input of the scheduler, and its record of a schedule. */
 import { messageOf, toInspectable } from 'holdfast/internal'
 import { writesOrCommits } from '../../sql/analyze.ts'
 import { isDatabaseRefusal } from '../refusal.ts'
