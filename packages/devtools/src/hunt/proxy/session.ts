@@ -86,6 +86,8 @@ export class Session implements DriverClient {
   status = 'I'
   /** True between an Execute outside a transaction and the Sync that commits it. */
   isImplicit = false
+  /** Tells the scheduler that the locks of the session may be free. */
+  _ending = false
   _ended = false
   /** Set while a fork believes that it is in a transaction of its test. Holds the savepoints that it has made since. */
   ownSavepoints: Set<string> | undefined
@@ -218,6 +220,7 @@ export class Session implements DriverClient {
 
   /** Ends the session, and returns its connection to the server in the state of a new one. */
   release(): Promise<Upstream> {
+    this._ending = true
     return this.borrow(async (query) => {
       await query('discard all')
       this._ended = true
