@@ -80,3 +80,27 @@ it('runs the tests once for each batch of images, and tries remedies on forks', 
   const remedy = expect.stringContaining('FOR UPDATE in the transaction that writes')
   expect(JSON.parse(out).races, all).toMatchObject([{ remedy }, { remedy }, { remedy }])
 })
+
+it('sees no deadlock if a fork ends with a write that it never commits', async () => {
+  const { run, folder } = await shop()
+  writeFileSync(
+    folder.file('test_seen.py'),
+    `from flask_forks import app, db
+
+@app.get("/seen")
+def seen():
+    db.cursor().execute("select balance from account where id = 1")
+    db.cursor().execute("update account set balance = 1 where id = 1 returning pg_sleep(0.05)")
+    db.cursor().execute("select balance from account where id = 1")
+    return {}
+
+def test_seen():
+    app.test_client().get("/seen")
+`,
+  )
+  const { code, all } = await run(
+    ['hunt', '--no-remedies', '--', 'python', '-m', 'pytest', 'test_seen.py'],
+    env,
+  )
+  expect(code, all).toBe(0)
+})
