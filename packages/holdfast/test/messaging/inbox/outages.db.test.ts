@@ -148,7 +148,8 @@ describe('a running consumer', () => {
       await until(() => consumer.health().state === 'waiting', {
         what: 'the consumer to notice the outage',
       })
-      expect(consumer.health().lastError).toContain('STORE_UNAVAILABLE')
+      // The first error can be that of a COMMIT whose session was ended.
+      await expect.poll(() => consumer.health().lastError).toContain('STORE_UNAVAILABLE')
       await setReadOnly('off')
       await until(async () => (await applied(store)).length === 2, { deadlineMs: 20_000 })
       await until(() => consumer.health().state === 'working')
