@@ -177,9 +177,11 @@ export function hasSameLines(one: HuntFinding, other: HuntFinding): boolean {
     const steps = shownSteps(finding)
     if (finding.anomaly === 'half done' || !steps.some(({ location }) => location)) return undefined
     const places = steps.map(({ action, location }) => `${action} ${location?.file}:${location?.line}`)
-    return digest([finding.harm, finding.anomaly, [...new Set(places)].sort(), finding.difference])
+    return digest([finding.harm, finding.anomaly, [...new Set(places)].sort()])
   }
-  return linesOf(one) !== undefined && linesOf(one) === linesOf(other)
+  // Calls of one route can differ in their SQL, and then leave different rows.
+  const isAlike = one.difference === other.difference || digest(one.pair) === digest(other.pair)
+  return isAlike && linesOf(one) !== undefined && linesOf(one) === linesOf(other)
 }
 
 /**
