@@ -70,6 +70,8 @@ export async function writeApi(folder) {
   includeOptions(app)
   app.renderer.on(MarkdownPageEvent.END, (page) => {
     page.contents = shorten(page.contents)
+    // TypeDoc numbers the anchor of `ShardsWorker`, which it takes for that of `Shards.worker`.
+    page.contents = page.contents.replaceAll('#shardsworker-1', '#shardsworker')
   })
   const project = await app.convert()
   if (project === undefined) throw new Error('TypeDoc could not read the build')
