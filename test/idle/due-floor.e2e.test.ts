@@ -1,8 +1,9 @@
 import { silentLog } from 'holdfast'
 import { holdfast } from 'holdfast/pg'
 import { memoryBroker } from 'holdfast/testing'
+import pg from 'pg'
 import * as v from 'valibot'
-import { expect, it, onTestFinished } from 'vitest'
+import { expect, it, onTestFinished, vi } from 'vitest'
 import { internalsOf } from '../../packages/holdfast/src/api/internals.ts'
 import { DueFloor } from '../../packages/holdfast/src/primitives/worker/due-floor.ts'
 import { freshDatabase } from '../support/postgres.ts'
@@ -102,4 +103,23 @@ it('skips dead sagas and delayed events under an old snapshot, and still finds w
   await saga.start(hf, false, { id: 'by hand', delayMs: 3_600_000 })
   await process.pool.query("update holdfast.holdfast_saga set due_at_ms = 1 where id = 'by hand'")
   await until(() => left === 0, { deadlineMs: 120_000 })
+})
+
+it('claims a saga by its id, although the statistics call the index of due sagas empty', async () => {
+  using query = vi.spyOn(pg.Client.prototype, 'query')
+  const { url, drop } = await freshDatabase('migrated')
+  onTestFinished(drop)
+  await using process = new Process(url)
+  await process.pool.query(`insert into holdfast.holdfast_saga (incarnation, started_at_ms, ended_at_ms, id, name, partition_name, state)
+    select i, 1, 9e12, i, 's', 's/0', 'completed' from generate_series(1, 2000) as i`)
+  await process.pool.query('vacuum analyze holdfast.holdfast_saga')
+  const hf = holdfast(process.pool)
+  await using _hf = { [Symbol.asyncDispose]: () => hf.close() }
+  const saga = hf.saga('s', async () => {})
+  await saga.start(hf, undefined)
+  await hf.worker([saga]).drain()
+  const sent = query.mock.calls.map(([one]) => one as unknown as pg.QueryConfig)
+  const claim = sent.find(({ text }) => text?.includes('set begun = 1'))
+  const plan = JSON.stringify((await process.pool.query(`explain ${claim?.text}`, claim?.values)).rows)
+  expect(new Set(plan.match(/holdfast_saga_\w+/g))).toEqual(new Set(['holdfast_saga_pkey']))
 })

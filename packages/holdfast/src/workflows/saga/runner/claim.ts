@@ -134,11 +134,12 @@ async function markHeld(
   const ids = picked.filter(({ partition }) => valid.has(partition)).map(({ id }) => id)
   const limited = [...known.values()].filter((saga) => saga.isLimited).map(({ name }) => name)
   // A deploy may have added or removed the limits since the start.
+  // `coalesce` hides the partial indexes on `poll_at_ms`. They look empty to the planner, but hold the dead rows.
   const rows = await tx.query<StoredSaga>(
     sql`update ${table('saga')} as s set begun = 1, events = 0, held_at_ms = ${dialect.nowMs},
         held_epoch = (select epoch from ${table('lease')} as l where l.scope = 'saga/' || s.name and l.name = s.partition_name),
         flow_key = case when ${dialect.isOneOf(sql`s.name`, 'text', limited)} then coalesce(flow_key, '') end
-      where id in (select id from ${table('saga')} where ${dialect.isOneOf(sql`id`, 'text', ids)} and poll_at_ms + 0 <= ${dialect.nowMs}
+      where id in (select id from ${table('saga')} where ${dialect.isOneOf(sql`id`, 'text', ids)} and coalesce(poll_at_ms <= ${dialect.nowMs}, false)
         and ${dialect.isOneOf(sql`(partition_name || '')`, 'text', [...valid])}
         ${dialect.forUpdate({ skipLocked: dialect.skipLocked })}) returning ${SAGA_COLUMNS}`,
   )

@@ -120,7 +120,7 @@ export function markRead(
   // A restored store may have lost that a saga is held.
   const mark = (woken: readonly Signal[]) =>
     sql`update ${table('saga_signal')} as e set unread_in = null
-      where ${among('number', all, 'number')} and ${among('incarnation', all, 'incarnation')} and ${isRead} and unread_in || '' in ${ownedNames(store, held)}
+      where ${among('number', all, 'number')} and ${among('incarnation', all, 'incarnation')} and ${isRead} and coalesce(unread_in, '') in ${ownedNames(store, held)}
       and (${among('incarnation', woken, 'incarnation')} or (select s.incarnation = e.incarnation and s.ended_at_ms is null
         and (s.held_epoch is null or not (${among('incarnation', delivered, 'incarnation')}))
         from ${table('saga')} as s where s.id = e.saga_id) is not true)`
