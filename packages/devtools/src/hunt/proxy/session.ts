@@ -63,7 +63,7 @@ export interface Login {
   readonly owner: object | undefined
 }
 
-/** What a fork of the client expects of its connection. */
+/** The state that a fork of the client expects on its connection. */
 export interface SavedSession {
   readonly login: Login
   readonly settings: readonly string[]

@@ -206,7 +206,7 @@ export class Copy implements ProxyHandler {
 
   /**
    * True if the request seems to wait for a lock that its rival holds in another server, such as Redis. The rival
-   * then takes a step. That step may release the lock, so the silence is measured anew.
+   * then takes a step. That step may release the lock, so the silence is measured again.
    */
   #waitsOutside({ activeMs, isAnswered }: Turn): boolean {
     if (this.rival === undefined || isAnswered) return false
