@@ -82,13 +82,18 @@ function failures({ answers }: Ledger, { order }: OrderRecord, step: string): nu
   )
 }
 
-function* sagaEnd(record: OrderRecord, { ledger }: Outcome): Generator<Finding> {
-  const { state, why } = record.seen
-  const { nodes, throws } = record.order.program
-  const hasFailedCall = nodes
+/** True if a call in one of the nodes was refused, or has used up its attempts. */
+function hasFailure(ledger: Ledger, record: OrderRecord, nodes: readonly Node[]): boolean {
+  return nodes
     .flatMap((node) => [node, ...stepsOf(node)])
     .map(({ name }) => failures(ledger, record, name).filter((status) => status !== 503))
     .some((statuses) => statuses.length >= MAX_ATTEMPTS || statuses.some((status) => status < 500))
+}
+
+function* sagaEnd(record: OrderRecord, { ledger }: Outcome): Generator<Finding> {
+  const { state, why } = record.seen
+  const { nodes, throws } = record.order.program
+  const hasFailedCall = hasFailure(ledger, record, nodes)
   const mayGiveUp: Record<string, boolean> = {
     failed: throws || hasFailedCall || had(record, 'sagas.compensate'),
     cancelled: had(record, 'sagas.cancel', 'sagas.compensate'),
@@ -137,6 +142,9 @@ function* retries(record: OrderRecord, { ledger }: Outcome): Generator<Finding> 
   const retry = actions.findLast(({ action }) => action === 'sagas.retry')
   if (retry === undefined || seen.state !== 'failed' || order.program.throws || had(record, ...OVERRIDES))
     return
+  // A race that has failed runs again, but another branch can win it at once. The code then throws an older error.
+  const races = order.program.nodes.filter(({ kind }) => kind === 'race')
+  if (order.errors === 'collected' && hasFailure(ledger, record, races)) return
   if (
     !ledger.answers.some((a) => a.subject === order.id && !CONSUMERS.includes(a.step) && a.atMs >= retry.atMs)
   )

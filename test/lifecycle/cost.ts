@@ -1,5 +1,6 @@
 /** Counts the pages that each statement reads for a few requests and a cleanup, on tables of the same size. */
 
+import { setTimeout as sleep } from 'node:timers/promises'
 import * as v from 'valibot'
 import { until } from '../support/wait.ts'
 import { DAY_MS } from './plan.ts'
@@ -7,10 +8,12 @@ import type { Production } from './production.ts'
 
 const ROWS = 1_000
 const ROUNDS = 3
+/** A worker looks for old snapshots every 5 s, and its polls always read the last second again. */
+const SETTLE_MS = 4_000
 /** Fills a quarter of a page, so that few rows make a scan visible. */
 const PADDING = 'x'.repeat(1_700)
-/** The planner rightly scans a table of this many pages. */
-const FEW_PAGES = 30
+/** The planner rightly scans a table of this many pages, and a new connection reads as many of the catalog. */
+const FEW_PAGES = 50
 
 /** After a reset, the text of a statement may or may not contain its constants. Its id changes in a move. */
 const CONSTANT = String.raw`[$-]?\m\d+(\.\d+)?|'[^']*'|\m(null|true|false)\M`
@@ -80,13 +83,24 @@ export async function checkCostUnderSnapshot(production: Production): Promise<vo
   // Workers count the age of a snapshot in transactions.
   await database.query('do $$ begin for i in 1..12000 loop perform txid_current(); commit; end loop; end $$')
   await worker.start()
-  await serve(10)
-  const first = await costOf(production, () => serve(10))
-  await serve(ROWS)
-  await database.query('vacuum analyze')
-  const last = await costOf(production, () => serve(10))
-  // The rare full reads pass the dead rows on purpose, and belong to no request.
-  compareCost(production, first, new Map([...last].filter(([, { calls }]) => calls >= ROUNDS)))
+  async function pagesAfter(count: number): Promise<number> {
+    await serve(count)
+    await database.query('vacuum analyze')
+    await sleep(SETTLE_MS)
+    // The rare full reads pass the dead rows on purpose, and belong to no request.
+    const cost = [...(await costOf(production, () => serve(10))).values()].filter(
+      ({ calls }) => calls >= ROUNDS,
+    )
+    return cost.reduce((sum, { pages }) => sum + pages, 0)
+  }
+  // The statements change once the worker has noticed the snapshot, so only their sum can be compared.
+  const [first, last] = [await pagesAfter(10), await pagesAfter(ROWS)]
+  if (last > 3 * first)
+    production.ledger.report(
+      'cost stays flat',
+      'under a snapshot',
+      `requests read ${last} pages; at first, ${first}`,
+    )
   await Promise.all([worker.stop(), backup.end()])
 }
 

@@ -156,13 +156,24 @@ describe.each(inThisRun(storeKinds))('a retry on %s', (kind) => {
     expect(await effects()).toEqual(['bob'])
   })
 
-  it('is refused if only the loser of a race could run again', async () => {
-    const { admin, fail, mail } = await scene()
-    const slow = (b: SagaContext) => b.step('slow', ({ signal }) => sleep(600_000, null, { signal }))
-    await fail((s) => mail(s).finally(() => s.race('first', { slow, fast: (b) => pay(b, 'bob') })))
-    const skipped = [{ id: 'j', reason: expect.stringContaining('"mail" cannot run again') }]
-    expect(await admin.run(RETRY, ANN)).toMatchObject({ ids: [], skipped })
-  })
+  it.each(['step', 'reply'])(
+    'is refused if only the loser of a race with a %s could run again',
+    async (winner) => {
+      const { hf, orders, admin, fail, mail } = await scene()
+      const slow = (b: SagaContext) => b.step('slow', ({ signal }) => sleep(600_000, null, { signal }))
+      const on = defineSagaReplies(hf, 'replies')
+      const kitchen = orders.consumer('kitchen', {
+        placed: sagaHandler(hf, (tx, _, { replyTo }) => replyToSaga(hf, tx, replyTo)),
+      })
+      const fast = (b: SagaContext) =>
+        winner === 'step'
+          ? pay(b, 'bob')
+          : b.message('cook', orders, 'placed', { id: 'o', n: 1 }, { reply: { on } })
+      await fail((s) => mail(s).finally(() => s.race('first', { slow, fast })), on, kitchen)
+      const skipped = [{ id: 'j', reason: expect.stringContaining('"mail" cannot run again') }]
+      expect(await admin.run(RETRY, ANN)).toMatchObject({ ids: [], skipped })
+    },
+  )
 
   it('leaves a failure of the code itself to a fork, which need not repeat a step', async () => {
     const { admin, fail, failIfDown, effects } = await scene()
