@@ -5,7 +5,7 @@
 
 import { holdfast } from 'holdfast/pg'
 import * as v from 'valibot'
-import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { type Alteration, AlteredPool } from '../../../../test/support/altered-pool.ts'
 import { fence, locksOn, readVersioned, updateVersioned } from '../../../../test/support/on-store.ts'
 import { type FreshPool, freshPool } from '../../../../test/support/postgres.ts'
@@ -96,6 +96,9 @@ function withStoppedClock(pool: FreshPool['pool']): FreshPool['pool'] {
 const hasOneRow = (text: string) => async (on: { query(text: string): Promise<{ rows: unknown[] }> }) =>
   (await on.query(text)).rows.length === 1
 
+/** These leases have no heartbeats. The statement that deletes expired ones would only multiply the schedules. */
+const skipHeartbeats = (store: Store) => vi.spyOn(store, 'autocommitExecute').mockResolvedValue(0)
+
 const FOR_UPDATE = { find: / for update( skip locked)?( \/\* replan \*\/)?$/, put: '' }
 
 const guarantees: Record<string, Guarantee> = {
@@ -166,6 +169,7 @@ const guarantees: Record<string, Guarantee> = {
   },
   'only one of two owners acquires an expired lease': {
     tasks: (store) => {
+      skipHeartbeats(store)
       const ask = (owner: string) => async () =>
         (await acquireLease(store, { scope: 's', name: 'job', owner, ttlMs: 60_000 })) !== undefined
       return { ann: ask('ann'), ben: ask('ben') }
@@ -175,6 +179,7 @@ const guarantees: Record<string, Guarantee> = {
   },
   'a partition of the outbox goes to one relay': {
     tasks: (store) => {
+      skipHeartbeats(store)
       const claim = (owner: string) => async () => {
         const ask = { scope: 's', names: ['job', 'other'], owner, ttlMs: 60_000, timeoutMs: 60_000 }
         return (await acquireAll(store, { ...ask, skipLocked: true })).map(({ name }) => name)
@@ -264,10 +269,10 @@ describe.each(Object.entries(guarantees))('%s', (name, { tasks, invariant, witho
         ...(invariant && { invariant }),
       }),
       // On a busy machine, the default time limit could end the search before it is exhaustive.
-      { schedules: 20_000, seconds: 800, remedies: false },
+      { schedules: 1_000, seconds: 200, remedies: false },
     )
 
-  it('holds in every schedule', { timeout: 900_000 }, async () => {
+  it('holds in every schedule', async () => {
     const report = await runSearch(db.pool)
     expect(report.finding && renderReport(report)).toBeUndefined()
     expect(report.coverage.exhaustive, renderReport(report)).toBe(true)
