@@ -14,6 +14,11 @@ export const MOVE_MAX = { messages: 64, bytes: 1_048_576 }
 /** One read stops after this many bytes for each subscription. */
 export const READ_BYTES_MAX = 4_194_304
 
+/** A text that changes whenever the table `pending` may have lost commits. */
+export function eraOfQueue(pending: string): string {
+  return `concat(${eraOf(pending)}, ' ', date_part('epoch', pg_stat_get_bgwriter_stat_reset_time())::numeric)`
+}
+
 export function queueFunctions({ table, nameOf }: MigrationNames): string[] {
   const [outbox, head, group] = [nameOf('outbox'), table('queue_head'), table('queue_group')]
   const [message, pending] = [table('queue_message'), table('queue_pending')]
@@ -84,7 +89,7 @@ begin
     (select next_offset <= tail_offset from ${head} where id = 1), true);
   if is_check then
     -- The recovery from the crash of one session keeps the start time, but resets the statistics.
-    era := concat(${eraOf(pending)}, ' ', date_part('epoch', pg_stat_get_bgwriter_stat_reset_time())::numeric);
+    era := ${eraOfQueue(pending)};
     is_lost := is_lost or not groups <@ array(select id from ${group} where id = any(groups));
   end if;
   if is_full and not is_lost then

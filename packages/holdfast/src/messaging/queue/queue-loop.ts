@@ -25,6 +25,7 @@ import { Wakeup } from '../../core/time/wakeup.ts'
 import { type Life, RETRY_BACKOFF } from '../../primitives/worker/background.ts'
 import { DueFloor } from '../../primitives/worker/due-floor.ts'
 import { WATCHED_POLL_MS, watchIdle } from '../../primitives/worker/idle-watch.ts'
+import { namesOf } from '../../store/migrations/ddl.ts'
 import type { Listening } from '../../store/notifications.ts'
 import { replanned } from '../../store/sql/replanned.ts'
 import { sql } from '../../store/sql/sql.ts'
@@ -35,6 +36,7 @@ import { FULL_CHECK_MS } from '../outbox/floor.ts'
 import { moveDue } from '../outbox/relay/due-work.ts'
 import { type DueTimes, readDueTimes } from '../outbox/relay/relay-statements.ts'
 import { OUTBOX_PARTITIONS } from '../outbox/tables.ts'
+import { eraOfQueue } from './functions.ts'
 import { otherRoute } from './route.ts'
 import { type LogRow, needsStep, type StepRequest, type StepSummary, step } from './step.ts'
 import type { QueueSubscription } from './subscription.ts'
@@ -334,10 +336,15 @@ export class QueueLoop implements LocalRelay {
     const rows = taken
       .flat()
       .map((row) => [row.groupId, row.partition, BigInt(row.offset), BigInt(row.appendedAtMs)])
+    // A new server may have a message, but not its handler's commit. The next check then restarts the reads.
+    const onSameServer =
+      store.dialect.name === 'postgres'
+        ? sql` and ${sql.raw(eraOfQueue(namesOf(store).nameOf('queue_pending')))} = ${this.#era ?? ''}`
+        : sql``
     const stored = this.#acknowledging.then(async () => {
       if (rows.length === 0) return
       const key = sql.names(PENDING_KEY)
-      const remove = sql`delete from ${store.table('queue_pending')} where (${key}) in (select ${key} from ${store.dialect.rowsAs('given', PENDING_KEY, rows)})`
+      const remove = sql`delete from ${store.table('queue_pending')} where (${key}) in (select ${key} from ${store.dialect.rowsAs('given', PENDING_KEY, rows)})${onSameServer}`
       await store.autocommit(replanned(remove), { timeoutMs: 10_000 })
       for (const [i, { length }] of taken.entries()) subscriptions[i]?.deleted(length)
     })

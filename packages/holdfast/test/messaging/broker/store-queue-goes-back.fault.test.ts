@@ -14,7 +14,7 @@ import { migrateQueue, openStore } from './store-queue-stores.ts'
 
 const { signal } = new AbortController()
 
-describe.each(Object.entries(queueDatabases))('store queue on %s after a restore', (_kind, make) => {
+describe.each(Object.entries(queueDatabases))('store queue on %s after a restore', (kind, make) => {
   let url: string
   const cleanups: (() => Promise<unknown>)[] = []
 
@@ -92,6 +92,25 @@ describe.each(Object.entries(queueDatabases))('store queue on %s after a restore
     await until(() => fresh.every((id) => seen.has(id)), { what: 'the new messages' })
     expect(losses.length).toBeGreaterThan(0)
   })
+
+  if (kind === 'PostgreSQL')
+    it('does not store an acknowledgment on another server, which may have lost the effect', async () => {
+      const queue = open({ minPollIntervalMs: 60_000, maxPollIntervalMs: 60_000 })
+      await publish(queue, 'first', 1)
+      const seen: Delivery[] = []
+      const subscription = await queue.subscribe(
+        { topic: 't', group: 'g', partition: 0, prefetch: 10 },
+        (one) => void seen.push(one),
+      )
+      subscription.done.catch(() => {}) // it fails if it notices the change first
+      const delivery = await until(() => seen[0])
+      const { store, close } = openStore(url)
+      // For the queue, a rewritten table looks like a new server.
+      await store.execute('cluster holdfast_queue_pending using holdfast_queue_pending_pkey').finally(close)
+      delivery.ack()
+      await subscription.close()
+      expect((await queue.stats()).groups[0]?.backlog).toBe(1)
+    })
 
   it('does not acknowledge new messages in place of messages that it has lost', async () => {
     const [publisher, consumer] = [open(), open({ ackIntervalMs: 2_000 })]
