@@ -5,7 +5,7 @@ import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { borrowedClients } from '../../store/engine/borrowed-client.ts'
 import type { SendToDriver } from '../../store/engine/engine.ts'
-import { ofDriver, sendToSqlite } from '../../store/orm/drivers.ts'
+import { ofDriver, revokePg, sendToSqlite } from '../../store/orm/drivers.ts'
 import { type DetectedTransaction, noTransaction, unsupportedDriver } from '../../store/orm/link.ts'
 import { type Foreign, watch } from '../../store/orm/watch.ts'
 import { reopen } from './drivers.ts'
@@ -52,7 +52,10 @@ export function holdfast(
   watchWrites(root, source.manager, WRITES)
   const onDriver: Partial<BuiltInAdapter<EntityManager>> =
     type === 'postgres'
-      ? { pool: () => root.driver.master }
+      ? {
+          pool: () => root.driver.master,
+          revoke: (tx: Foreign) => revokePg(tx.queryRunner.databaseConnection),
+        }
       : { open: () => reopen(root.driver.databaseConnection)(), lend: (client) => lendSqlite(root, client) }
   return connect<EntityManager>(
     {

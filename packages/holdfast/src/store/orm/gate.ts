@@ -47,6 +47,8 @@ export class CommitGate {
   readonly calls = new Set<GateCall>()
   /** Set while Holdfast's own transaction runs a callback. Answers a statement that would end the transaction. */
   refuseEnd: (() => Promise<never>) | undefined
+  /** Refuses statements until the transaction has ended. One that follows ROLLBACK would commit by itself. */
+  isRevoked = false
   #hooks: (() => void)[] = []
   #held: Promise<unknown> | undefined
   #tail: Promise<unknown> | undefined
@@ -75,7 +77,7 @@ export class CommitGate {
 
   /** Returns true if the library's statement can be sent immediately. If not, send it through `pass`. */
   tryPass(control: Control | undefined): boolean {
-    if (this.refuseEnd !== undefined && endsTransaction(control)) return false
+    if (this.isRevoked || (this.refuseEnd !== undefined && endsTransaction(control))) return false
     if (control === undefined) return this.#held === undefined || this.#hasCallback()
     if (this.#held !== undefined || this.#hasRolledBack || this.calls.size + this.#hooks.length > 0)
       return false
@@ -89,6 +91,7 @@ export class CommitGate {
     rollBack: () => Promise<unknown>,
   ): Promise<unknown> {
     if (this.refuseEnd !== undefined && endsTransaction(control)) return this.refuseEnd()
+    if (this.isRevoked && control === undefined) return Promise.reject(transactionEndedError())
     const kind = control?.kind
     if (this.#held !== undefined && (kind === 'begin' || !this.#hasCallback()))
       return this.#held.then(() => this.pass(control, send, rollBack))
@@ -145,7 +148,9 @@ export class CommitGate {
           return this.#refuse(promise.failure.error, rollBack)
     }
     this.#note(control)
-    const result = await (isRepeated ? send().catch(() => {}) : send())
+    const result = await (isRepeated ? send().catch(() => {}) : send()).finally(() => {
+      if (endsTransaction(control)) this.isRevoked = false
+    })
     // After a failed statement PostgreSQL answers COMMIT with ROLLBACK, without an error.
     if ((result as { command?: string } | undefined)?.command !== 'ROLLBACK') for (const hook of hooks) hook()
     return result
@@ -155,6 +160,7 @@ export class CommitGate {
     this.#note({ kind: 'rollback' })
     this.#hasRolledBack = true
     await rollBack().catch(() => {}) // ROLLBACK fails if the transaction has already ended
+    this.isRevoked = false
     throw error
   }
 

@@ -366,6 +366,28 @@ describe.each(setups)('$version $name on $driver', (setup) => {
     expect(await count('marks')).toBe(12)
   })
 
+  it.each([1, 3])('stores none of the writes that %i loops send around the ROLLBACK', async (loops) => {
+    for (let delay = 0; delay < 8; delay++) {
+      const [abort, finished] = [new AbortController(), deferred<unknown>()]
+      const turn = () => new Promise(setImmediate)
+      const ended = hf.transaction(
+        async (tx) => {
+          async function write(): Promise<void> {
+            for (let i = 0; i < delay; i++) await turn()
+            for (let i = 0; i < 5; i++) await outcome(() => on.mark(tx, 'late'))
+          }
+          finished.resolve(Promise.allSettled(Array.from({ length: loops }, write)))
+          abort.abort(new Error('the worker stops'))
+          await finished.promise
+        },
+        { signal: abort.signal },
+      )
+      await expect(ended).rejects.toThrow('the worker stops')
+      await finished.promise
+    }
+    expect(await count('marks')).toBe(0)
+  })
+
   it('refuses writes in a read-only transaction', async () => {
     const readOnly = (work: Work) => hf.transaction(work, { readOnly: true })
     await readOnly((tx) => readVersioned(hf, tx, 'item', { id: 1 }))
