@@ -148,8 +148,11 @@ export class CommitGate {
           return this.#refuse(promise.failure.error, rollBack)
     }
     this.#note(control)
-    const result = await (isRepeated ? send().catch(() => {}) : send()).finally(() => {
-      if (endsTransaction(control)) this.isRevoked = false
+    const result = await (isRepeated ? send().catch(() => {}) : send()).finally(async () => {
+      if (!this.isRevoked || !endsTransaction(control)) return
+      // SQLite answers at once, while the library may still have statements of the callback in its queue.
+      await new Promise(setImmediate)
+      this.isRevoked = false
     })
     // After a failed statement PostgreSQL answers COMMIT with ROLLBACK, without an error.
     if ((result as { command?: string } | undefined)?.command !== 'ROLLBACK') for (const hook of hooks) hook()
