@@ -43,8 +43,8 @@ export interface Adapter<Tx> {
   /** Sends the writes that the library has kept in memory. Holdfast calls this after each callback. */
   flush?(tx: Tx): PromiseLike<unknown>
   /**
-   * Makes later statements on `tx` fail. Holdfast calls this before it rolls back under a callback that is
-   * still running. Omit it only if the library itself refuses statements after the end of a transaction.
+   * Makes later statements on `tx` fail. Holdfast calls this before it rolls back, because a part of the callback
+   * may still run. Omit it only if the library itself refuses statements after the end of a transaction.
    */
   revoke?(tx: Tx): void
 }
@@ -96,6 +96,8 @@ export interface BuiltInAdapter<Tx> extends Omit<Adapter<Tx>, 'isTransaction' | 
   readonly open?: (() => SqliteDatabaseLike) | undefined
   /** Builds the library's transaction on a guarded connection of the store (borrowed-client.ts). */
   readonly lend?: ((client: object) => Tx | Promise<Tx>) | undefined
+  /** Closes the connection under a callback that still runs. This costs too much for every rollback. */
+  disconnect?(tx: Tx): void
   /** The code that adds the option `pool`, for the error message. */
   readonly poolExample?: string
 }

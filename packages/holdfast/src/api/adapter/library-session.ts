@@ -22,6 +22,7 @@ import type {
 } from '../../store/engine/engine.ts'
 import { owners } from '../../store/orm/call-in.ts'
 import { driverErrorOf } from '../../store/orm/driver-error.ts'
+import type { CommitGate } from '../../store/orm/gate.ts'
 import { isNoTransaction } from '../../store/orm/link.ts'
 import type { PgClientLike } from '../../store/postgres/postgres-client.ts'
 import { translatePostgresError } from '../../store/postgres/postgres-errors.ts'
@@ -73,6 +74,8 @@ export class LibrarySession<Tx> implements Session {
   #isDecided = false
   #isMarked = false
   #isVerified = false
+  #hasEntered = false
+  #gate: CommitGate | undefined
   #allowEnds: (() => void) | undefined
 
   static async begin<Tx>(opener: Opener<Tx>, options: BeginOptions): Promise<Session> {
@@ -141,11 +144,13 @@ export class LibrarySession<Tx> implements Session {
 
     scope.handle = tx
     owners.set(tx as object, scope)
+    this.#hasEntered = true
     this.#isCallbackRunning = true
     try {
       const link = await inContext(() => this.#adapter.find(tx as object)?.link?.())
       scope.assertOpen()
-      this.#allowEnds = refuseEnds(scope, link?.gate, this.#adapter.handleOf?.(tx))
+      this.#gate = link?.gate
+      this.#allowEnds = refuseEnds(scope, this.#gate, this.#adapter.handleOf?.(tx))
       const result = await inContext(work)
       scope.assertOpen()
       await inContext(() => this.#adapter.flush?.(tx))
@@ -239,7 +244,10 @@ export class LibrarySession<Tx> implements Session {
     this.#isDecided = true
     this.#allowEnds?.()
     // Later writes of the callback would be autocommitted, or enter the connection's next transaction.
-    if (this.#isCallbackRunning) this.#adapter.revoke?.(this.#opened.tx)
+    // A callback that has failed can still write, from another branch of `Promise.all`.
+    this.#gate?.revokeUntil(this.#opened.ended)
+    if (this.#hasEntered) this.#adapter.revoke?.(this.#opened.tx)
+    if (this.#isCallbackRunning) this.#adapter.disconnect?.(this.#opened.tx)
     this.#opened.decision.reject(new Error(ROLLED_BACK))
   }
 

@@ -4,7 +4,7 @@ import { sendThrough } from '../../api/adapter/library-session.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { borrowedClients } from '../../store/engine/borrowed-client.ts'
-import { isSyncSqlite, ofDriver, revokePg } from '../../store/orm/drivers.ts'
+import { disconnectPg, isSyncSqlite, ofDriver } from '../../store/orm/drivers.ts'
 import { unsupportedDriver } from '../../store/orm/link.ts'
 import type { Foreign } from '../../store/orm/watch.ts'
 import { findInCallbacks } from './callback-transactions.ts'
@@ -66,7 +66,7 @@ function onPostgres(db: Foreign, session: Foreign): DriverPart {
 
 function driverOf(
   client: Foreign,
-): Required<Pick<DriverPart, 'database' | 'query'>> & Pick<DriverPart, 'pool' | 'revoke'> {
+): Required<Pick<DriverPart, 'database' | 'query'>> & Pick<DriverPart, 'pool' | 'revoke' | 'disconnect'> {
   if (typeof client?.unsafe === 'function' && typeof client.options?.transform === 'object') {
     requirePostgresJs4(client)
     return {
@@ -86,7 +86,7 @@ function driverOf(
     database: 'postgres',
     pool: () => client,
     query: (tx, { text, values }) => clientOf(tx).query(text, values),
-    revoke: (tx) => revokePg(clientOf(tx)),
+    disconnect: (tx) => disconnectPg(clientOf(tx)),
   }
 }
 

@@ -41,13 +41,7 @@ function resultOf({ rows = [], numAffectedRows }: Foreign): AdapterResult {
   return { rows, rowCount: Number(numAffectedRows ?? rows.length) }
 }
 
-function setRevoked(trx: object, isRevoked: boolean): void {
-  const link = links.get(trx)
-  if (link !== undefined && 'gate' in link && link.ends === link.gate.ends) link.gate.isRevoked = isRevoked
-}
-
 export function revokeKysely(trx: Foreign): void {
-  setRevoked(trx, true)
   const executor = trx.getExecutor()
   // In newer Kysely versions, the executor itself rejects statements after the transaction has ended.
   if (executor.constructor.name === 'DefaultQueryExecutor')
@@ -125,10 +119,7 @@ export function trackTransactionEnds(example: Foreign): void {
         }
       })
     } finally {
-      if (opened !== undefined) {
-        ended.add(opened)
-        setRevoked(opened, false) // a dialect may roll back without a statement
-      }
+      if (opened !== undefined) ended.add(opened)
     }
   }
 }

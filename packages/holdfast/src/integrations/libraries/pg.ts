@@ -4,7 +4,7 @@ import { connect, isPool } from '../../api/adapter/from-adapter.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { borrowedClients } from '../../store/engine/borrowed-client.ts'
-import { ofDriver, revokePg } from '../../store/orm/drivers.ts'
+import { disconnectPg, ofDriver } from '../../store/orm/drivers.ts'
 import type { PgPoolLike } from '../../store/postgres/postgres-client.ts'
 import { isWrite, watchWrites } from './outside-writes.ts'
 
@@ -44,7 +44,7 @@ export function holdfast(
       clientOf: (client) => client,
       lend: (client) => client as PoolClient,
       query: (tx, { text, values }) => tx.query(text, values),
-      revoke: revokePg,
+      disconnect: disconnectPg,
       find: (tx) => (borrowedClients.has(tx) || clients.has(tx) ? ofDriver('pg', tx) : undefined),
     },
     options,

@@ -5,7 +5,7 @@ import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { borrowedClients } from '../../store/engine/borrowed-client.ts'
 import type { SendToDriver } from '../../store/engine/engine.ts'
-import { ofDriver, revokePg, sendToSqlite } from '../../store/orm/drivers.ts'
+import { disconnectPg, ofDriver, sendToSqlite } from '../../store/orm/drivers.ts'
 import { type DetectedTransaction, noTransaction, unsupportedDriver } from '../../store/orm/link.ts'
 import { type Foreign, watch } from '../../store/orm/watch.ts'
 import { reopen } from './drivers.ts'
@@ -54,7 +54,7 @@ export function holdfast(
     type === 'postgres'
       ? {
           pool: () => root.driver.master,
-          revoke: (tx: Foreign) => revokePg(tx.queryRunner.databaseConnection),
+          disconnect: (tx: Foreign) => disconnectPg(tx.queryRunner.databaseConnection),
         }
       : { open: () => reopen(root.driver.databaseConnection)(), lend: (client) => lendSqlite(root, client) }
   return connect<EntityManager>(

@@ -33,7 +33,7 @@ export function ofDriver(library: string, client: Foreign): DetectedTransaction 
  * Closing the connection makes the server roll back. Closes only pooled connections, because the pool
  * replaces them.
  */
-export function revokePg(client: Foreign): void {
+export function disconnectPg(client: Foreign): void {
   if (typeof client.release === 'function') client.end(() => {})
 }
 

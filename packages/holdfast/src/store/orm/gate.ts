@@ -15,6 +15,7 @@
  * If every call is awaited, no statement waits.
  */
 
+import { setImmediate } from 'node:timers/promises'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { systemClock } from '../../core/time/clock.ts'
 import { within } from '../../core/time/timer.ts'
@@ -47,8 +48,7 @@ export class CommitGate {
   readonly calls = new Set<GateCall>()
   /** Set while Holdfast's own transaction runs a callback. Answers a statement that would end the transaction. */
   refuseEnd: (() => Promise<never>) | undefined
-  /** Refuses statements until the transaction has ended. One that follows ROLLBACK would commit by itself. */
-  isRevoked = false
+  #isRevoked = false
   #hooks: (() => void)[] = []
   #held: Promise<unknown> | undefined
   #tail: Promise<unknown> | undefined
@@ -57,6 +57,16 @@ export class CommitGate {
   /** True while a statement of the library, such as COMMIT, waits for Holdfast calls to finish. */
   get isHolding(): boolean {
     return this.#held !== undefined
+  }
+
+  /** Refuses the statements that queue up behind the coming ROLLBACK, because each would commit by itself. */
+  revokeUntil(ended: Promise<unknown>): void {
+    this.#isRevoked = true
+    // A library may roll back without a statement.
+    const allow = (): void => {
+      this.#isRevoked = false
+    }
+    ended.then(allow, allow)
   }
 
   afterCommit(hook: () => void): void {
@@ -77,7 +87,7 @@ export class CommitGate {
 
   /** Returns true if the library's statement can be sent immediately. If not, send it through `pass`. */
   tryPass(control: Control | undefined): boolean {
-    if (this.isRevoked || (this.refuseEnd !== undefined && endsTransaction(control))) return false
+    if (this.#isRevoked || (this.refuseEnd !== undefined && endsTransaction(control))) return false
     if (control === undefined) return this.#held === undefined || this.#hasCallback()
     if (this.#held !== undefined || this.#hasRolledBack || this.calls.size + this.#hooks.length > 0)
       return false
@@ -91,7 +101,8 @@ export class CommitGate {
     rollBack: () => Promise<unknown>,
   ): Promise<unknown> {
     if (this.refuseEnd !== undefined && endsTransaction(control)) return this.refuseEnd()
-    if (this.isRevoked && control === undefined) return Promise.reject(transactionEndedError())
+    if (this.#isRevoked && this.state === 'idle' && control === undefined)
+      return Promise.reject(transactionEndedError())
     const kind = control?.kind
     if (this.#held !== undefined && (kind === 'begin' || !this.#hasCallback()))
       return this.#held.then(() => this.pass(control, send, rollBack))
@@ -129,7 +140,7 @@ export class CommitGate {
       for (const call of calls) call.isLate ||= control.kind !== 'savepoint'
       await Promise.all(calls.map((call) => call.promise?.settled()))
       // Wait one turn of the event loop. If the application forgot an `await`, it might start another call.
-      await new Promise(setImmediate)
+      await setImmediate()
       if (this.state === 'idle') throw transactionEndedError()
     }
   }
@@ -149,10 +160,10 @@ export class CommitGate {
     }
     this.#note(control)
     const result = await (isRepeated ? send().catch(() => {}) : send()).finally(async () => {
-      if (!this.isRevoked || !endsTransaction(control)) return
+      if (!this.#isRevoked || !endsTransaction(control)) return
       // SQLite answers at once, while the library may still have statements of the callback in its queue.
-      await new Promise(setImmediate)
-      this.isRevoked = false
+      await setImmediate()
+      this.#isRevoked = false
     })
     // After a failed statement PostgreSQL answers COMMIT with ROLLBACK, without an error.
     if ((result as { command?: string } | undefined)?.command !== 'ROLLBACK') for (const hook of hooks) hook()
@@ -163,7 +174,7 @@ export class CommitGate {
     this.#note({ kind: 'rollback' })
     this.#hasRolledBack = true
     await rollBack().catch(() => {}) // ROLLBACK fails if the transaction has already ended
-    this.isRevoked = false
+    this.#isRevoked = false
     throw error
   }
 

@@ -388,6 +388,20 @@ describe.each(setups)('$version $name on $driver', (setup) => {
     expect(await count('marks')).toBe(0)
   })
 
+  it('stores no write of a branch of Promise.all that outlives the failed callback', async () => {
+    let branch: Promise<void> | undefined
+    const ended = hf.transaction(async (tx) => {
+      async function write(): Promise<void> {
+        for (let i = 0; i < 20; i++) await outcome(() => on.mark(tx, 'late'))
+      }
+      branch = write()
+      await Promise.all([branch, Promise.reject(new Error('out of stock'))])
+    })
+    await expect(ended).rejects.toThrow('out of stock')
+    await expect(branch).rejects.toThrow()
+    expect(await count('marks')).toBe(0)
+  })
+
   it('refuses writes in a read-only transaction', async () => {
     const readOnly = (work: Work) => hf.transaction(work, { readOnly: true })
     await readOnly((tx) => readVersioned(hf, tx, 'item', { id: 1 }))
