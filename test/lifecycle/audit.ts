@@ -143,8 +143,10 @@ function* retries(record: OrderRecord, { ledger }: Outcome): Generator<Finding> 
   if (retry === undefined || seen.state !== 'failed' || order.program.throws || had(record, ...OVERRIDES))
     return
   // A race that has failed runs again, but another branch can win it at once. The code then throws an older error.
-  const races = order.program.nodes.filter(({ kind }) => kind === 'race')
-  if (order.errors === 'collected' && hasFailure(ledger, record, races)) return
+  // Likewise, it no longer awaits the other branches of a failed `Promise.all`. The journal does not show what
+  // code awaits, so these retries cannot be refused.
+  const concurrent = order.program.nodes.filter(({ kind }) => kind === 'race' || kind === 'native')
+  if (order.errors === 'collected' && hasFailure(ledger, record, concurrent)) return
   if (
     !ledger.answers.some((a) => a.subject === order.id && !CONSUMERS.includes(a.step) && a.atMs >= retry.atMs)
   )

@@ -71,6 +71,21 @@ describe.each(inThisRun(storeKinds))('a retry on %s', (kind) => {
     expect(await retry()).toEqual(['completed'])
   })
 
+  // Both programs leave the same journal, and the retry helps the first. So it cannot be refused for the second.
+  it.each([
+    ['needs', 'completed'],
+    ['ignores', 'failed'],
+  ])('is accepted if code that has kept an older error %s a later call', async (use, state) => {
+    const { fail, mail, failIfDown } = await scene()
+    const { retry } = await fail(async (s) => {
+      const older = await s.step('card', failIfDown, ONCE).catch((error: unknown) => error)
+      await pay(s, 'voucher')
+      await mail(s).catch(() => Promise.reject(older))
+      if (use === 'ignores') throw older
+    })
+    expect(await retry()).toEqual([state, 'voucher'])
+  })
+
   it('waits again for a signal that timed out', async () => {
     const { retry } = await (await scene()).fail((s) =>
       hold(s).then(() => s.receive('accepted', { timeoutMs: 3_600_000 })),
