@@ -81,7 +81,15 @@ it('moves a store to a new server with work in flight, and the original refuses 
   expect(await command(['store', 'seal', '--store', odd.url])).toMatchObject({ code: 0 })
   const sealed = await query(odd.url, 'select * from effect')
   const input = execFileSync(join(debianPostgres(), 'pg_dump'), [odd.url])
-  execFileSync(join(debianPostgres(), 'psql'), ['--set', 'ON_ERROR_STOP=1', next.url], { input })
+  const restore = (input: Buffer) =>
+    execFileSync(join(debianPostgres(), 'psql'), ['--set', 'ON_ERROR_STOP=1', next.url], { input })
+  for (const cut of ['CREATE TABLE', 'COPY holdfast.holdfast_saga ', 'CREATE INDEX']) {
+    restore(input.subarray(0, input.indexOf(cut)))
+    expect((await command(['store', 'unseal', '--store', next.url])).err).toContain('copy is incomplete')
+    await query(next.url, 'drop schema holdfast, public cascade')
+    await query(next.url, 'create schema public')
+  }
+  restore(input)
   expect((await command(['store', 'unseal', '--store', odd.url])).err).toContain('this is the original')
   expect(await command(['store', 'unseal', '--store', next.url])).toMatchObject({ code: 0 })
 

@@ -1,4 +1,4 @@
-import { readSeal, seal, unseal } from '../../store/migrations/seal.ts'
+import { isCopyComplete, readSeal, seal, unseal } from '../../store/migrations/seal.ts'
 import { requireSchema } from '../../store/transaction/schema-check.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag } from '../command.ts'
@@ -41,6 +41,10 @@ export const storeCommands: readonly Command[] = [
           if (sealed === 'original' && !hasFlag(invocation, 'force'))
             throw usageError(
               'this is the original. If no copy has been unsealed, pass --force to give up the move',
+            )
+          if (sealed === 'copy' && !(await isCopyComplete(store)))
+            throw usageError(
+              'the copy is incomplete: wait for the restore, or delete the copy and restore it again',
             )
           await unseal(store)
           return { exitCode: EXIT.ok, text: ['unsealed'], data: { isSealed: false } }

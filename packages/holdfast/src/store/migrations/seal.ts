@@ -4,6 +4,7 @@
  */
 
 import { literal } from '../sql/literal.ts'
+import { SEALED } from '../sql/sealed.ts'
 import type { Store } from '../store.ts'
 import { tablesOf } from '../transaction/citus-placement.ts'
 import { withCitusSettings } from './citus-sql.ts'
@@ -15,8 +16,7 @@ const PLACE = "(select system_identifier || '/' || current_database() from pg_co
 export async function seal(store: Store): Promise<void> {
   const name = namesOf(store).nameOf('sealed')
   // Workers treat this SQLSTATE as an outage, which costs no attempt.
-  const refuse =
-    "begin raise sqlstate '57H01' using message = 'this store is sealed for a move to another server'; end"
+  const refuse = `begin raise sqlstate '${SEALED}' using message = 'this store is sealed for a move to another server'; end`
   await run(store, [
     `create function ${name}() returns trigger language plpgsql as ${quoteBody(refuse)}`,
     `execute format('comment on function %s is %L', ${literal(name)}, ${PLACE})`,
@@ -38,6 +38,13 @@ export async function readSeal(store: Store): Promise<'original' | 'copy' | unde
   if ((await store.read(`select 1 from ${from}`)).length === 0) return undefined
   const rows = await store.read(`select 1 from ${from} and obj_description(oid, 'pg_proc') = ${PLACE}`)
   return rows.length > 0 ? 'original' : 'copy'
+}
+
+/** A dump restores the seal's function first, but its triggers only after all rows and indexes. */
+export async function isCopyComplete(store: Store): Promise<boolean> {
+  const rows = await store.read(`select 1 from ${tablesOf(store)}
+    having bool_and(exists (select from pg_trigger where tgrelid = c.oid and tgname = 'holdfast_sealed'))`)
+  return rows.length > 0
 }
 
 async function run(store: Store, statements: readonly string[]): Promise<void> {

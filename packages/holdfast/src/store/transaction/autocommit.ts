@@ -1,5 +1,6 @@
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { throwIfAborted } from '../../core/time/abort.ts'
+import { SEALED } from '../sql/sealed.ts'
 import type { Store, TransactionOptions } from '../store.ts'
 import type { OwnScope } from './own-scope.ts'
 import type { StoreContext } from './run-callback.ts'
@@ -30,5 +31,7 @@ export async function autocommit<T>(
 
 function isUnanswered(error: unknown, { signal }: Pick<TransactionOptions, 'signal'>): boolean {
   if (signal?.aborted && error === signal.reason) return true
-  return isHoldfastError(error) && ['STORE_UNAVAILABLE', 'TRANSACTION_TIMEOUT'].includes(error.code)
+  if (!isHoldfastError(error) || (error.cause as { code?: unknown } | undefined)?.code === SEALED)
+    return false
+  return ['STORE_UNAVAILABLE', 'TRANSACTION_TIMEOUT'].includes(error.code)
 }
