@@ -204,21 +204,58 @@ it('shows all stores in the metrics and the studio, also if one is down', async 
   expect((await read('sagas&store=b')).items).toMatchObject([{ id: 'job-1' }])
 })
 
+let configs = 0
+/** Runs a command with a new file, because a module is loaded once and each command closes its stores. */
+function runConfigured(urls: Record<string, string>, args: (file: string) => string[], work = '') {
+  const file = `.cache/shards-${process.pid}-${configs++}.config.mjs`
+  mkdirSync('.cache', { recursive: true })
+  writeFileSync(
+    file,
+    `import { holdfast } from 'holdfast'; import { createShards } from 'holdfast/shards'
+    const stores = { ${Object.entries(urls).map(([name, url]) => `${name}: holdfast('${url}')`)} }
+    export default createShards({ stores, storeOf: (key) => key, home: 'a' }, (hf, name) => ({ work: [${work}] })).worker()`,
+  )
+  return command([...args(file), '--config', file]).finally(() => rmSync(file))
+}
+
+it('doctor reports swapped and replaced stores, and records nothing', async () => {
+  using folder = tempFolder()
+  const run = (a: string, b: string, ...args: string[]) =>
+    runConfigured({ a: `sqlite:${folder.file(a)}`, b: `sqlite:${folder.file(b)}` }, () => args)
+  await run('a', 'b', 'migrate')
+  expect((await run('b', 'a', 'doctor')).code).toBe(0)
+  expect((await run('a', 'b', 'worker', '--drain')).code).toBe(0)
+  expect((await run('a', 'b', 'doctor')).code).toBe(0)
+  expect((await run('b', 'a', 'doctor')).out).toMatch(/PROBLEM.*recorded as "b".*problems in a, b\n$/s)
+  expect((await run('a', 'empty', 'doctor')).out).toContain('tables are missing')
+  await run('a', 'empty', 'migrate')
+  expect((await run('a', 'empty', 'doctor')).out).toMatch(
+    /PROBLEM.*the id of the store "b".*problems in b\n$/s,
+  )
+})
+
+it('check-upgrade finds the sagas of the chosen store', async () => {
+  using folder = tempFolder()
+  const urls = { a: `sqlite:${folder.file('a')}`, b: `sqlite:${folder.file('b')}` }
+  const hf = closed(holdfast(urls.b))
+  await hf.migrate()
+  const job = hf.saga('job', (s) => s.sleep('b', 3_600_000))
+  await job.start(hf, undefined)
+  await hf.worker([job]).drain()
+  const check = (step: string) =>
+    runConfigured(
+      urls,
+      (file) => ['sagas', 'check-upgrade', '--module', file, '--shard', 'b'],
+      `hf.saga('job', (s) => s.sleep(${step}, 3_600_000))`,
+    )
+  expect((await check('name')).out).toContain('1 saga replayed, 0 would break')
+  expect((await check('"renamed"')).out).toContain('1 saga replayed, 1 would break')
+})
+
 it('covers all stores in the commands, and names the one that is down', async () => {
   using folder = tempFolder()
-  let count = 0
-  /** A module is loaded once per process, and each command closes its stores. */
-  const run = (...args: string[]) => {
-    const file = `.cache/shards-${process.pid}-${count++}.config.mjs`
-    mkdirSync('.cache', { recursive: true })
-    writeFileSync(
-      file,
-      `import { holdfast } from 'holdfast'; import { createShards } from 'holdfast/shards'
-      const stores = { a: holdfast('sqlite:${folder.file('a')}'), b: holdfast('${DOWN}'), c: holdfast('sqlite:${folder.file('c')}') }
-      export default createShards({ stores, storeOf: (key) => key, home: 'a' }, () => ({ work: [] })).worker()`,
-    )
-    return command([...args, '--config', file]).finally(() => rmSync(file))
-  }
+  const urls = { a: `sqlite:${folder.file('a')}`, b: DOWN, c: `sqlite:${folder.file('c')}` }
+  const run = (...args: string[]) => runConfigured(urls, () => args)
   for (const name of ['migrate', 'status', 'doctor']) {
     const { code, out } = await run(name)
     expect(out).toMatch(/store "a".*store "b".*store "c".*stores: 3, with problems in b\n$/s)

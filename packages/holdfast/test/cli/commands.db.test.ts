@@ -1,6 +1,11 @@
 /** Runs the commands against SQLite and PostgreSQL. */
+
+import { randomUUID } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
+import { holdfast as connect } from 'holdfast'
+import { createShards } from 'holdfast/shards'
 import pg from 'pg'
+import * as v from 'valibot'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { tempFolder } from '../../../../test/support/files.ts'
 import { freshDatabase } from '../../../../test/support/postgres.ts'
@@ -238,8 +243,51 @@ async function runScript(url: string, script: string): Promise<void> {
   }
 }
 
-it('doctor counts the extra connection that is opened in addition to each pool', async () => {
+it('doctor counts the extra connections that are opened in addition to each pool', async () => {
   await using opened = await freshStore('postgres')
   const { out } = await holdfast(['doctor', '--store', opened.at, '--pool-size', '10', '--processes', '4'])
-  expect(out).toContain('may open 44')
+  expect(out).toContain('may open 48')
+})
+
+async function migratedDatabase(): Promise<string> {
+  const { url, drop } = await freshDatabase()
+  onTestFinished(() => drop())
+  await holdfast(['migrate', '--store', url])
+  return url
+}
+
+it('a sealed store says so in status, and to writers, whose outcome is known', async () => {
+  const url = await migratedDatabase()
+  const hf = connect(url)
+  onTestFinished(() => hf.close())
+  const orders = hf.topic('orders', { events: { placed: v.string() }, key: (id) => id })
+  const shards = createShards({ stores: { hf }, storeOf: () => 'hf', home: 'hf' }, () => ({ work: [] }))
+  await holdfast(['store', 'seal', '--store', url])
+  const refusal = {
+    code: 'STORE_UNAVAILABLE',
+    outcome: 'not-applied',
+    message: expect.stringContaining('sealed'),
+  }
+  // The first write travels with COMMIT, and the second commits by itself.
+  await expect
+    .soft(hf.transaction((tx) => orders.publish(tx, 'placed', 'soup')))
+    .rejects.toMatchObject(refusal)
+  await expect.soft(shards.of('ada')).rejects.toMatchObject(refusal)
+  expect(await holdfast(['status', '--store', url])).toMatchObject({
+    code: 1,
+    out: expect.stringContaining('sealed for a move'),
+  })
+})
+
+it('doctor names a table that the role cannot read', async () => {
+  const url = await migratedDatabase()
+  const role = `app_${randomUUID().slice(0, 8)}`
+  await runScript(url, `create role ${role} login password 'secret'`)
+  onTestFinished(() => runScript(url, `drop owned by ${role}; drop role ${role}`))
+  const store = Object.assign(new URL(url), { username: role, password: 'secret' }).href
+  const { code, out } = await holdfast(['doctor', '--store', store])
+  expect(out).toMatch(
+    /PROBLEM.*schema holdfast.*not allowed to select, insert, update, delete on holdfast_outbox\n/s,
+  )
+  expect(code).toBe(1)
 })

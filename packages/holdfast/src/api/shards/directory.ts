@@ -71,7 +71,7 @@ export class Directory {
   }
 }
 
-async function readFact(store: Store, subject: string): Promise<string | undefined> {
+export async function readFact(store: Store, subject: string): Promise<string | undefined> {
   const [row] = await store.read<{ value: string }>(
     sql`select value from ${store.table('placement')} where subject = ${subject}`,
   )

@@ -5,7 +5,7 @@ import { checkArguments, isList, show } from '../../core/validation/arguments.ts
 import type { Store } from '../../store/store.ts'
 import type { Holdfast } from '../holdfast.ts'
 import { type Internals, internalsOf, type WorkDefinition } from '../internals.ts'
-import { Directory, ownFact } from './directory.ts'
+import { Directory, ownFact, readFact } from './directory.ts'
 
 export type ShardKey = string | number | bigint
 export type AnyStore = Pick<Holdfast<never>, 'worker' | 'migrate' | 'close'> &
@@ -111,6 +111,17 @@ export class StoreSet {
       )
       return this.#directory.agree(store, 'system', randomUUID())
     })
+  }
+
+  /** Like `verify`, but writes nothing. @throws SHARD_MISMATCH */
+  async inspect(name: string): Promise<void> {
+    const { home } = await this.open()
+    const { store } = this.named('inspect', name).internals
+    expectFact('the name of this database', (await readFact(store, 'name')) ?? name, name)
+    expectFact('the home store', (await this.#directory.find('home')) ?? home, home)
+    const known = await this.#directory.find(`store ${name}`)
+    if (known !== undefined)
+      expectFact(`the id of the store "${name}"`, known, (await readFact(store, 'id')) ?? 'none')
   }
 
   /** Returns the store of a key, and records it. @throws SHARD_MISMATCH */

@@ -1,11 +1,13 @@
 import { readUnattended } from '../../admin/api/queries/unattended.ts'
+import { isHoldfastError } from '../../core/errors/errors.ts'
 import { parseAge } from '../age.ts'
 import { type Command, EXIT, hasFlag, type Invocation, textValue } from '../command.ts'
+import { describeCommandError } from '../describe-error.ts'
 import { judgeClock, measureClock } from '../doctor/clock-difference.ts'
 import type { DoctorFinding } from '../doctor/finding.ts'
-import { note } from '../doctor/finding.ts'
+import { note, problem } from '../doctor/finding.ts'
 import { findFutureRows } from '../doctor/future-rows.ts'
-import { judgePlacement } from '../doctor/judge-placement.ts'
+import { judgeIdentity, judgePlacement } from '../doctor/judge-placement.ts'
 import { judgePostgres } from '../doctor/judge-postgres.ts'
 import { judgeSchema } from '../doctor/judge-schema.ts'
 import { readPostgresFacts } from '../doctor/postgres-facts.ts'
@@ -60,7 +62,9 @@ export const doctorCommand: Command = {
     return withEveryStore(
       invocation,
       async (opened) => {
-        const findings = await examine(opened, plan)
+        const findings = await examine(opened, plan).catch((error: unknown) =>
+          examineRights(opened, plan, error),
+        )
         const bad = findings.filter(
           (f) => f.level === 'problem' || (hasFlag(invocation, 'strict') && f.level === 'warning'),
         )
@@ -79,7 +83,7 @@ export const doctorCommand: Command = {
 async function examine(opened: OpenedStore, plan: Plan): Promise<DoctorFinding[]> {
   const { store } = opened
   // Query the store before the raw pool, because the store has clearer errors for a failed connection.
-  const schema = await judgeSchema(store)
+  const schema = [...(await judgeSchema(store)), ...(await judgeIdentity(opened))]
   const clock = [judgeClock(await measureClock(store)), ...(await findFutureRows(store))]
   const unattended = judgeUnattended(await readUnattended(store))
   const sagas = judgeSagas(await readSagaFacts(store))
@@ -113,6 +117,19 @@ async function examine(opened: OpenedStore, plan: Plan): Promise<DoctorFinding[]
   ]
 }
 
+/** A role that cannot read the tables can still read the catalog, which has all of its missing rights. */
+async function examineRights({ store }: OpenedStore, plan: Plan, error: unknown): Promise<DoctorFinding[]> {
+  if (!isHoldfastError(error, 'STATEMENT_FAILED') || error.details.sqlState !== '42501') throw error
+  return [
+    problem(
+      'rights',
+      describeCommandError(error).message,
+      'grant them, and run doctor again for the other checks',
+    ),
+    ...judgePostgres(await readPostgresFacts(store), plan),
+  ]
+}
+
 interface Plan {
   readonly leaseMs: number
   readonly poolConnections: number | undefined
@@ -124,8 +141,8 @@ function readPlan(invocation: Invocation): Plan {
   const processes = wholeNumber(invocation, 'processes', COUNT) ?? 1
   return {
     leaseMs: lease === undefined ? LEASE_MS : parseAge('lease', lease),
-    // When a pool is exhausted, Holdfast opens one additional connection outside it.
-    poolConnections: poolSize === undefined ? undefined : (poolSize + 1) * processes,
+    // Outside a pool, Holdfast opens one connection for LISTEN, and one when the pool is exhausted.
+    poolConnections: poolSize === undefined ? undefined : (poolSize + 2) * processes,
   }
 }
 

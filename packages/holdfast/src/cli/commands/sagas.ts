@@ -254,7 +254,7 @@ const checkUpgradeCommand: Command = {
   async run(invocation) {
     const path = textValue(invocation, 'module')
     if (path === undefined) throw usageError('--module FILE is missing')
-    const sagas = await loadSagas(path)
+    const sagas = await loadSagas(path, textValue(invocation, 'shard'))
     return withStore(invocation, async ({ store }) => {
       const report = await checkUpgrade(store, sagas)
       const text = [

@@ -1,5 +1,6 @@
 import { readStatus, type Status } from '../../admin/api/queries/status.ts'
 import { printAge } from '../../core/text/print-age.ts'
+import { readSeal } from '../../store/migrations/seal.ts'
 import { parseAge } from '../age.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Invocation, textValue } from '../command.ts'
@@ -69,7 +70,8 @@ export const statusCommand: Command = {
         const found = await readStatus(store)
         // Report dropped tables, so that the operator does not mistake them for an unused feature.
         const dropped = await findDroppedTables(store)
-        const problems = [...dropped, ...exceededLimits(found, bounds)]
+        const sealed = (await readSeal(store)) ? ['the store is sealed for a move, and refuses all work'] : []
+        const problems = [...sealed, ...dropped, ...exceededLimits(found, bounds)]
         return {
           exitCode: problems.length > 0 ? EXIT.problem : EXIT.ok,
           text: [

@@ -1,8 +1,22 @@
+import { isHoldfastError } from '../../core/errors/errors.ts'
 import { LOCAL_ANCHORS } from '../../store/migrations/citus-sql.ts'
 import { readSeal } from '../../store/migrations/seal.ts'
 import { HAS_CITUS } from '../../store/transaction/citus-placement.ts'
 import type { OpenedStore } from '../open-store.ts'
 import { type DoctorFinding, ok, problem, warning } from './finding.ts'
+
+/** Checks that the address of a store of `createShards` leads to the database that has had its name. */
+export async function judgeIdentity({ shard }: OpenedStore): Promise<DoctorFinding[]> {
+  try {
+    await shard?.set.inspect(shard.name)
+  } catch (error) {
+    if (isHoldfastError(error, 'SHARD_MISMATCH'))
+      return [problem('identity', error.message, 'check the address of each store, and the option home')]
+    // judgeSchema reports missing tables.
+    if (!isHoldfastError(error, 'SCHEMA_REVISION')) throw error
+  }
+  return []
+}
 
 /** Checks that the store accepts work, and that Citus can commit this work on one node. */
 export async function judgePlacement({ store, shard }: OpenedStore): Promise<DoctorFinding[]> {

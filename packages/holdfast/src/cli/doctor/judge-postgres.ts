@@ -154,7 +154,7 @@ function connections(facts: PostgresFacts, { poolConnections }: PoolPlan): Docto
   if (poolConnections !== undefined && poolConnections > usable) {
     return problem(
       'connections',
-      `${found}; your processes may open ${poolConnections} (the pool size plus one, per process)`,
+      `${found}; your processes may open ${poolConnections} (the pool size plus two, per process)`,
       'under full load the server will refuse connections: use smaller pools, raise max_connections, or add a pooling proxy',
     )
   }
@@ -169,7 +169,7 @@ function connections(facts: PostgresFacts, { poolConnections }: PoolPlan): Docto
     'connections',
     poolConnections === undefined
       ? found
-      : `${found}; your processes may open ${poolConnections} (the pool size plus one, per process)`,
+      : `${found}; your processes may open ${poolConnections} (the pool size plus two, per process)`,
   )
 }
 
