@@ -1,3 +1,4 @@
+import { analyze } from '../../sql/analyze.ts'
 import { httpStatusOf, isRefusal, isRefusingResponse } from '../refusal.ts'
 import type { Run } from '../scheduler/run-record.ts'
 import type { OrderOutcome } from './difference.ts'
@@ -198,10 +199,12 @@ export class SerialOracle {
 /** True if a request was answered with a 4xx status, and has committed no change. */
 function hasGivenUp(response: unknown, steps: Run['steps']): boolean {
   let hasChanged = false
-  for (const { result } of steps) {
+  const changedBefore = new Map<string | undefined, boolean>()
+  for (const { result, text } of steps) {
     const command = result?.command ?? ''
     if (command === 'COMMIT' && hasChanged) return false
-    if (command === 'ROLLBACK') hasChanged = false
+    if (command === 'SAVEPOINT') changedBefore.set(analyze(text).at(-1)?.savepoint ?? '', hasChanged)
+    if (command === 'ROLLBACK') hasChanged = changedBefore.get(analyze(text).at(-1)?.savepoint) ?? false
     if (['INSERT', 'UPDATE', 'DELETE', 'MERGE'].includes(command) && result?.rowCount) hasChanged = true
   }
   return Math.floor((httpStatusOf(response) ?? 0) / 100) === 4

@@ -2,6 +2,8 @@ import { describe, expect, it } from 'vitest'
 import type { RunOutcome } from '../../../src/race/oracle/outcome.ts'
 import { SerialOracle } from '../../../src/race/oracle/serial-oracle.ts'
 import { isDatabaseRefusal, isRefusal, isRefusingResponse } from '../../../src/race/refusal.ts'
+import type { Step } from '../../../src/race/scheduler/task.ts'
+import { loadSqlParser } from '../../../src/sql/parser.ts'
 
 describe('the serial oracle', () => {
   const outcome = (rows: string, errors: (string | undefined)[] = [undefined, undefined]): RunOutcome => ({
@@ -15,11 +17,12 @@ describe('the serial oracle', () => {
     '0': { rows: 'first', values: ['null', 'undefined'], errors: [undefined, undefined] },
     '1': { rows: 'second', values: ['undefined', 'null'], errors: [undefined, undefined] },
   }
-  const oracle = (refused?: (error: unknown) => boolean) =>
+  const oracle = (refused?: (error: unknown) => boolean, isRemote = false) =>
     new SerialOracle({
       names: ['ann', 'bob'],
       runSerially: async (at) => serial[at.join()] as RunOutcome,
       refused,
+      isRemote,
     })
   const bobFails = (error: unknown, refusal?: unknown) => ({
     results: [{ value: null }, { error }],
@@ -43,6 +46,20 @@ describe('the serial oracle', () => {
     expect(await oracle().judge(bobFails(error), refusal('both'))).toMatchObject({
       explanation: expect.stringMatching(/of the tasks that succeeded/),
     })
+  })
+
+  it.each([
+    ['savepoint s; update t set n = 1; rollback to s; commit', true],
+    ['update t set n = 1; savepoint s; rollback; commit', true],
+    ['update t set n = 1; savepoint s; rollback to s; commit', false],
+  ])('decides whether status 401 after "%s" has given up: %s', async (sql, serial) => {
+    await loadSqlParser()
+    const steps = sql.split('; ').map((text) => {
+      const result = { command: text.split(' ')[0]?.toUpperCase(), rowCount: 1 }
+      return { task: 'bob', text, result } as Step
+    })
+    const run = { results: [{ value: null }, { value: { status: 401 } }], refusals: [], steps }
+    expect(await oracle(undefined, true).judge(run, outcome('first'))).toMatchObject({ serial })
   })
 
   it('recognizes a refusal by the database, even if the task turns it into another error or a response', async () => {
