@@ -75,12 +75,16 @@ export function findingsIn({ finding, others }: RaceReport): RaceFinding[] {
 }
 
 /** The SQL cannot tell these from the use of a one-time code, which must succeed only once. */
-const REMOVAL = /^DELETE |(\b|_)(delete|destroy|remove|(log|sign)[-_]?(out|off))(\b|_)/i
+const REMOVAL = /^DELETE |(\b|_)(delete|destroy|(log|sign)[-_]?out|log[-_]?off)(\b|_)/i
+/** These also name a withdrawal or an approval, so they count only if a row is deleted. */
+const AMBIGUOUS = /(\b|_)(remove|sign[-_]?off)(\b|_)/i
 
 /** Makes it a note if the rows are right, and two deletes or sign-outs both report success. */
 export function withHarmlessRemovals(report: RaceReport, { actions }: HuntScenario): RaceReport {
-  if (!actions.every(({ name }) => REMOVAL.test(name.replace(/([a-z])([A-Z])/g, '$1 $2')))) return report
-  const isHarmless = ({ harm, difference, deadlock }: RaceFinding) =>
+  const names = actions.map(({ name }) => name.replace(/([a-z])([A-Z])/g, '$1 $2'))
+  const deletes = ({ result }: ReportedStep) => result?.command === 'DELETE' && result.rowCount
+  const isHarmless = ({ harm, difference, deadlock, steps }: RaceFinding) =>
+    names.every((name) => REMOVAL.test(name) || (AMBIGUOUS.test(name) && steps.some(deletes))) &&
     harm === 'status' &&
     deadlock === undefined &&
     difference?.changes.every(
@@ -88,6 +92,7 @@ export function withHarmlessRemovals(report: RaceReport, { actions }: HuntScenar
         change.kind === 'result' &&
         !change.fields.some(({ path, is }) => path === 'status' && Number(is) >= 400),
     )
+  if (!findingsIn(report).some(isHarmless)) return report
   const [finding, ...others] = findingsIn(report)
     .map((one): RaceFinding => (isHarmless(one) ? { ...one, harm: 'body' } : one))
     .sort((a, b) => byHarm(a.harm, b.harm))
