@@ -30,7 +30,7 @@ import { imagesOf, planImages } from './images.ts'
 import type { Project } from './launch.ts'
 import { minimize } from './minimize.ts'
 import { type Action, digest, type HuntScenario, type PairVerdict, type StopCondition } from './model.ts'
-import { grouped, type Pair, pathOf, type Variant } from './predict.ts'
+import { contestedTables, grouped, type Pair, pathOf, type Variant } from './predict.ts'
 import { writeRaceFile } from './race-file.ts'
 import type { HuntRecording } from './record.ts'
 import { standingOf } from './report/report.ts'
@@ -237,6 +237,7 @@ export class Confirmation {
       key,
       isBrief,
       scenario,
+      contested: contestedTables(job.variant),
       // An accepted finding must not end the search.
       stopsEarly: acceptedIdsOf(job.pair, accepted).length === 0,
       options: { seconds, remedies: false, ...(schedules !== undefined && { schedules }) },

@@ -167,6 +167,8 @@ export interface Search {
   readonly isBrief?: boolean
   /** The first action must send these statements. This shows that the process runs the recorded code. */
   readonly expected?: readonly string[] | undefined
+  /** For each action that starts from its own recorded rows, the tables that it must write for a verdict. */
+  readonly contested?: readonly (readonly string[])[]
 }
 
 export interface RemedySearch {

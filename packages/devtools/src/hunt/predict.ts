@@ -186,6 +186,16 @@ function startAlike(a: RecordedCall, b: RecordedCall): boolean {
   return isPlain && a.script === b.script && isDeepStrictEqual(a.state?.tables, b.state?.tables)
 }
 
+/** For each call that starts from its own rows, returns the tables in which it writes what the other reads. */
+export function contestedTables([a, b]: Variant): string[][] {
+  const tablesOf = (own: Use[], other: Use[]): string[] =>
+    own
+      .filter((use) => use.writes && other.some((read) => !read.writes && conflicts(use, read)))
+      .map(({ table }) => table)
+  const [first, second] = [usesOf(a), usesOf(b)]
+  return [tablesOf(first, second), ...(a.id !== b.id && startAlike(a, b) ? [tablesOf(second, first)] : [])]
+}
+
 /** Returns the suspected combinations of two kinds, in groups with the same SQL and statuses, the best first. */
 function suspectsOf(ones: readonly Profile[], others: readonly Profile[]): Suspect[][] {
   const groups = new Map<string, { readonly suspects: Suspect[]; nearest: number }>()

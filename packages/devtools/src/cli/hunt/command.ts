@@ -141,7 +141,8 @@ async function runHunt(
   const { progress, schedules, remedies, out, fresh, seconds, accepted } = options
   const recording = await untilCtrlC((stop) => recordRun(project, stop))
   signal.throwIfAborted()
-  const pairs = [...predict(recording.calls), ...crashSuspects(recording.calls)]
+  const predicted = predict(recording.calls)
+  const pairs = [...predicted, ...crashSuspects(recording.calls)]
   const settingsOf = (pair: Pair) => [
     project.command,
     project.serve,
@@ -166,10 +167,10 @@ async function runHunt(
   )
   const problems = problemsOf(recording, project.serve !== undefined)
   if (
-    pairs.length + problems.length === 0 &&
+    predicted.length + problems.length === 0 &&
     (outsideWrites.length > 0 || calls.some(({ commits }) => commits > 0))
   )
-    problems.push('the tests wrote to the database, but there was nothing to search')
+    problems.push('the tests wrote to the database, but there was nothing to search for races')
   return {
     requests: calls.length,
     calls: coverageOf(calls, results),

@@ -34,6 +34,8 @@ interface Runs {
   /** Enough for the serial orders, the suggested schedules, and an interruption before each write. */
   readonly likely: number
   readonly needed: number
+  /** The suspected writes that did not happen. The search can still find a race, but cannot pass. */
+  readonly untested: readonly string[]
 }
 
 interface SerialRun {
@@ -75,7 +77,7 @@ export async function withSerialRuns<T>(
  */
 export function rehearse(
   race: Race,
-  { scenario, expected = [] }: Search,
+  { scenario, expected = [], contested = [] }: Search,
   twice: boolean,
   used: Set<string>,
 ): Promise<Runs | Declined> {
@@ -95,17 +97,23 @@ export function rehearse(
       return unknown('this copy did not send the recorded statements')
     if (twice && (await runOrder([0, 1])).steps.length !== run.steps.length)
       return unknown('two serial runs sent different statements')
+    const omitted = ({ sent, catalog }: SerialRun, task: 0 | 1): string[] => {
+      const [{ name, writes }, written] = [scenario.actions[task], writtenTables(sent[task], catalog)]
+      const missing = writes.filter((table) => contested[task]?.includes(table) && !written.includes(table))
+      return missing.length === 0 ? [] : [unwrittenText(name, missing)]
+    }
     const runsFor = (other: SerialRun): Runs => {
       const likely = GUESSED_RUNS + windowsOf(run.sent[0]).length + windowsOf(other.sent[1]).length
-      return { likely, needed: Math.max(likely, run.steps.length > SHORT.steps ? 0 : SHORT.runs) }
+      const needed = Math.max(likely, run.steps.length > SHORT.steps ? 0 : SHORT.runs)
+      return { likely, needed, untested: [...omitted(run, 0), ...omitted(other, 1)] }
     }
-    if (deviationOf(second, run, 1) === undefined) return runsFor(run)
+    if (deviationOf(second, run, 1) === undefined && omitted(run, 1).length === 0) return runsFor(run)
     const reversed = await runOrder([1, 0])
     const other = deviationOf(second, reversed, 1)
     if (other === undefined) return runsFor(reversed)
-    // The same request has just succeeded on the same rows, so the rows cannot explain this failure. The
+    // The same request has succeeded on the same rows, so the rows cannot explain this failure. The
     // cause must be in the application's memory.
-    if (digest(first) === digest(second)) return unknown(other)
+    if (digest(first) === digest(second) || contested[1] !== undefined) return unknown(other)
     return {
       kind: 'apart',
       reason: other,
@@ -161,9 +169,11 @@ export function deviationFrom(
   if (status !== recorded && Math.max(status, recorded) >= 300)
     return `${name} returned status ${status} when it was repeated, instead of ${recorded}${cause ? ` (${cause})` : ''}`
   const missing = writes.filter((table) => !written.includes(table))
-  return missing.length > writes.length / 2
-    ? `${name} did not write ${missing.join(', ')} when it was repeated`
-    : undefined
+  return missing.length > writes.length / 2 ? unwrittenText(name, missing) : undefined
+}
+
+function unwrittenText(name: string, tables: readonly string[]): string {
+  return `${name} did not write ${tables.join(', ')} when it was repeated`
 }
 
 function statusOf({ request }: Action, result: Run['results'][number] | undefined): number {

@@ -279,11 +279,12 @@ export class Searcher {
             finding && proposalsFor(finding, report.tasks, found.catalog),
           )
         : []
+    const untested = [...report.untested, ...afterwards.untested]
     // Error responses are not failures here. `rehearse` has checked that they match the recording.
-    const ok = finding === undefined && report.untested.length === 0
+    const ok = finding === undefined && untested.length === 0
     return {
       kind: 'searched',
-      report: { ...withRemedies(report, remedies), failing: [], ok },
+      report: { ...withRemedies(report, remedies), failing: [], untested, ok },
       needsLogin: setting === 'new login',
       tables: [...new Set([...used, ...this.#cachedTables])],
       ignored: ignoredRemarks([...this.#unstableOf(scenario), ...found.ignored]),

@@ -11,20 +11,24 @@ const WITHDRAW = `const [{ balance }] = await q('select balance from account')
 
 it('passes a version check that answers 422, and notes a double delete', async () => {
   const { hunt } = await application(
-    'create table ticket as select 1 as version; create table tag (id int)',
+    'create table ticket as select 1 as version; create table tag (id int); create table pin (id int)',
     {
       routes: {
         'PUT /ticket': `const [{ version }] = await q('select version from ticket')
         if ((await q('update ticket set version = $1 + 1 where version = $1 returning 1', [version])).length === 0) return [422]`,
+        'POST /remove-pin': `if ((await q('select id from pin')).length === 0) return [404]
+        await q('delete from pin')`,
         'DELETE /tag': `if ((await q('select id from tag')).length === 0) return [404]
         await q('delete from tag')`,
       },
-      client: `await q('insert into tag values (1)'); await send('PUT /ticket'); await send('DELETE /tag')`,
+      client: `await q('insert into tag values (1); insert into pin values (1)')
+        for (const route of Object.keys(routes)) await send(route)`,
     },
   )
   const { code, out, all } = await hunt(QUICK)
   expect(code, all).toBe(0)
   expect(out).toContain('NOTE  DELETE /tag')
+  expect(out).toContain('NOTE  POST /remove-pin')
 })
 
 it.each([
@@ -92,4 +96,65 @@ it('names and reaches a request whose path differs in each run', async () => {
   })
   const { out, all } = await hunt(QUICK)
   expect(out, all).toContain('RACE  POST /cards/*/pay')
+})
+
+const LOCKED = `await q('begin'); await q('select balance from account for update')
+  await q('update account set balance = balance - 30'); await q('commit')`
+
+it.each<{ what: string; routes: Record<string, string>; code: number; text: string }>([
+  {
+    what: 'a double payout whose name sounds like a delete',
+    routes: {
+      'POST /remove-funds': `if ((await q('select from account where balance > 0')).length === 0) return [402]
+        await q('update account set balance = 0')`,
+    },
+    code: 1,
+    text: 'status 200 instead of 402',
+  },
+  {
+    what: 'a second ledger row, although it looks like a second row of a history',
+    routes: {
+      'PUT /closed': `if ((await q('select from account where balance > 0')).length === 0) return
+        await q('update account set balance = 0; insert into poll values (100)')`,
+    },
+    code: 1,
+    text: 'poll: 1 row too many',
+  },
+  {
+    what: 'a request that omits its suspected write when it is repeated',
+    routes: {
+      'POST /withdraw': `await q('begin'); await q('insert into poll values (1)')
+        if (!server.hasPaid) { ${WITHDRAW} }
+        server.hasPaid = await q('commit')`,
+    },
+    code: 2,
+    text: 'POST /withdraw did not write account when it was repeated',
+  },
+  {
+    what: 'a request that is declined on its own rows',
+    routes: {
+      'POST /withdraw': LOCKED,
+      'POST /deposit': `if (body.pid !== process.pid) return [403]
+        await q('update account set balance = balance + 1')`,
+    },
+    code: 2,
+    text: 'POST /deposit returned status 403 when it was repeated',
+  },
+  {
+    what: 'writes that were only checked for crashes',
+    routes: { 'POST /vote': `for (const count of [1, 2]) await q('insert into poll values ($1)', [count])` },
+    code: 2,
+    text: 'nothing to search',
+  },
+])('does not pass $what', async ({ routes, code, text }) => {
+  const { hunt } = await application(BANK, {
+    routes,
+    client: `for (const route of Object.keys(routes)) {
+      await q('update account set balance = 100')
+      await send(route, { pid: process.pid })
+    }`,
+  })
+  const result = await hunt(QUICK)
+  expect(result.code, result.all).toBe(code)
+  expect(result.out).toContain(text)
 })
