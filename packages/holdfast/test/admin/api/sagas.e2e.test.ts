@@ -214,3 +214,15 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     expect((await cancel(3)).ids).toEqual(['a', 'b', 'c'])
   })
 })
+
+it('reports no timer for a saga without a delay, although the clock advances during its insert', async () => {
+  await using opened = await freshStore('postgres')
+  const { store } = opened
+  await store.execute(`create function public.clock_timestamp() returns timestamptz language sql
+    as 'select pg_catalog.clock_timestamp() from pg_sleep(0.002)'`)
+  await store.transaction(async (tx) => {
+    await tx.execute('set local search_path = public, pg_catalog')
+    await saga('order', async () => {}).start(tx, undefined)
+  })
+  expect((await adminOf(store).sagaGroups())?.groups).toMatchObject([{ waitsFor: 'runner' }])
+})

@@ -39,13 +39,16 @@ export const START_NAMES = sql.raw(
   'id, incarnation, name, partition_name, state, held_epoch, begun, priority, started_at_ms, due_at_ms, deadline_at_ms, parent_id, parent_incarnation, flow_key, input_hash, input, continues, context, retention_ms, saga_key',
 )
 
-/** Selects the rows of new sagas. The start time defaults to the current time on the store's clock. */
+/**
+ * Selects the rows of new sagas. The start time defaults to the current time on the store's clock. The clock is
+ * read once per row, because a saga that is due after its start counts as delayed.
+ */
 export function selectStarts({ dialect: { nowMs } }: Store, from: Sql): Sql {
-  const startedAtMs = sql`coalesce(g.started_at_ms, ${nowMs})`
+  const startedAtMs = sql`coalesce(g.started_at_ms, clock.now_ms)`
   return sql`select g.id, g.incarnation, g.name, g.partition_name, 'running', g.held_epoch,
     case when g.held_epoch is null then 0 else 1 end, g.priority, ${startedAtMs}, ${startedAtMs} + g.after_ms,
     ${startedAtMs} + g.after_ms + g.timeout_ms, g.parent_id, g.parent_incarnation, g.flow_key, g.input_hash, g.input, g.continues, g.context, g.retention_ms, g.saga_key
-    from ${from} where 1 = 1`
+    from ${from} cross join (select ${nowMs} as now_ms) as clock where 1 = 1`
 }
 
 /**
