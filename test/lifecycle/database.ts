@@ -63,7 +63,14 @@ export class Database {
     )
     const client = await this.connect()
     await client.query("set lock_timeout = '500ms'")
-    for (const { text } of changes) await until(() => client.query(text), { what: text })
+    for (const { text } of changes)
+      await until(() => client.query(text), { what: text }).catch(async (cause) => {
+        const open = await this.query(
+          `select pid, backend_type, state, wait_event, (now() - xact_start)::text as age, pg_blocking_pids(pid), query
+            from pg_stat_activity where xact_start is not null order by xact_start`,
+        )
+        throw new Error(`the open transactions are ${JSON.stringify(open, null, 2)}`, { cause })
+      })
     await client.query('update holdfast.holdfast_schema set version = version + 1')
     await client.end()
   }
