@@ -33,6 +33,8 @@ interface ClaimOptions extends Omit<Capacity, 'partitions'> {
 export function claim(store: Store, options: ClaimOptions): Promise<ClaimedSaga[]> {
   return store.transaction(
     async (tx) => {
+      // The planner greatly overestimates the reads in candidates.ts, and would compile them at each claim.
+      if (store.dialect.disableJit !== undefined) await tx.query(store.dialect.disableJit)
       const { picked, rows } = await pickUnlocked(tx, options)
       if (rows.length === 0) return []
       const ids = new Set(rows.map(({ id }) => id))
