@@ -53,8 +53,11 @@ const ONLY_IN_FULL_RUN = [
   '**/messaging/broker/{servers-go-back,nats,nats-loses-end,rabbitmq}.fault.test.ts',
   '**/workflows/two-phase/{failover,killed-and-down}.fault.test.ts',
   '**/cli/locks-engines.e2e.test.ts',
+  'test/shards/servers.fault.test.ts',
   // A migration of a million rows.
   '**/store/migrations/under-load.fault.test.ts',
+  // The plans for a large backlog.
+  'test/idle/no-jit.e2e.test.ts',
   // Rates of idle processes.
   'test/idle/growth.e2e.test.ts',
   'test/idle/many-stores.e2e.test.ts',
