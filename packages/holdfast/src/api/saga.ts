@@ -242,5 +242,7 @@ export function defineCron<Tx>(
     isLimited: false,
     code: (s, tick: Date) => s.transaction('run', async (tx) => void (await run(tx, tick)), step),
   }
-  return { [WORK]: { owner, saga, recurring: { name, cron, timezone, saga } } }
+  return {
+    [WORK]: { owner, saga, recurring: { name, cron, timezone, saga, isFunction: given === undefined } },
+  }
 }

@@ -1,8 +1,9 @@
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, onTestFinished } from 'vitest'
 import { storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { createAdmin } from '../../../src/api/entries/admin.ts'
 import { advance } from '../../../src/api/entries/testing.ts'
+import { setFailpointHook } from '../../../src/core/diagnostics/failpoint.ts'
 import { aborted } from '../../../src/core/time/abort.ts'
 import { createMetrics } from '../../../src/integrations/prometheus/index.ts'
 import { holdfast } from '../../cli/run.ts'
@@ -98,6 +99,29 @@ describe.each(storeKinds)('schedules on %s', (kind) => {
       expect(warnings).toEqual([expect.stringContaining(hasEffect ? 'stays' : 'is deleted')])
     },
   )
+
+  it.each([
+    ['function', 'completed'],
+    ['saga', 'running'],
+  ])('retiring a %s whose worker stopped just after a commit leaves its run %s', async (work, state) => {
+    const { hf, effects } = await freshShop(kind)
+    // Up to its second call, this saga has the same journal as the function.
+    const saga = hf.saga('daily', async (s, _: Date) => {
+      await s.transaction('run', async (tx) => void (await record(tx, 'first')))
+      await s.transaction('more', async (tx) => void (await record(tx, 'second')))
+    })
+    const daily = hf.cron('daily', dailyIn(12), work === 'saga' ? saga : (tx) => record(tx, 'first'))
+    const [worker, admin, filter] = [hf.worker([daily]), createAdmin(hf), { name: 'daily' }]
+    setFailpointHook((name) => (name === 'saga.step.recorded' ? new Promise(() => {}) : undefined))
+    onTestFinished(() => setFailpointHook(undefined))
+    await worker.start()
+    await admin.run({ action: 'schedules.run', filter }, by)
+    await until(async () => (await effects()).length > 0)
+    await worker.stop({ drainTimeoutMs: 0 })
+    await admin.run({ action: 'schedules.retire', filter }, by)
+    expect((await admin.sagas())?.items).toMatchObject([{ state }])
+    expect(await effects()).toEqual(['first'])
+  })
 
   it('counts an overdue tick as lag, until an operator retires the schedule', async () => {
     const { hf, url } = await freshShop(kind)

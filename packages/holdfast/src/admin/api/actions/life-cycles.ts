@@ -15,8 +15,13 @@ import type { GroupName } from '../../../messaging/queue/log.ts'
 import { isLeased } from '../../../primitives/lease/heartbeat.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
-import { hasOpenRun, liveRunners, readScheduleRows } from '../../../workflows/saga/journal/schedule-rows.ts'
-import { removeSagas } from '../../../workflows/saga/runner/retention.ts'
+import {
+  hasOpenRun,
+  liveRunners,
+  readScheduleRows,
+  type ScheduleRunner,
+} from '../../../workflows/saga/journal/schedule-rows.ts'
+import { type EndedSaga, removeSagas } from '../../../workflows/saga/runner/retention.ts'
 import type { ConsumerFilter } from '../model.ts'
 import { COUNT_MAX, type Context, exactReader } from '../paging/reader.ts'
 import { readWorkers } from '../queries/workers.ts'
@@ -105,38 +110,52 @@ export function schedulesToRetire({ store }: Context, name: string): Targets {
     const [row] = await readScheduleRows(store, [name])
     if (row === undefined) return []
     const refusal = (await liveRunners(store, row.runners)).length > 0 && STILL_RUNS
-    const fate =
-      (await store.read(abandonedRun(store, name))).length > 0
-        ? 'has had no effect, and is deleted'
-        : 'stays, and needs a worker with its code'
-    const warnings = hasOpenRun(row) ? [`the unfinished run "${row.run?.id}" ${fate}`] : []
+    const [run] = await store.read<AbandonedRun>(abandonedRun(store, name, row.runners))
+    const fate = run?.has_committed ? 'has committed, and is completed' : 'has had no effect, and is deleted'
+    const warnings = hasOpenRun(row)
+      ? [`the unfinished run "${row.run?.id}" ${run ? fate : 'stays, and needs a worker with its code'}`]
+      : []
     return [{ item: [name, JSON.stringify(row.runners)], refusal, warnings }]
   }
+  const { dialect, table } = store
   return previewed(select, (_, runners) =>
     store.transaction(async (tx) => {
-      const runs = await tx.query<{ id: string; incarnation: number }>(
-        sql`${abandonedRun(store, name)}${store.dialect.forUpdate()}`,
+      const [run] = await tx.query<AbandonedRun>(
+        sql`${abandonedRun(store, name, JSON.parse(runners))}${dialect.forUpdate()}`,
       )
       const retired = await tx.execute(
-        sql`delete from ${store.table('saga_schedule')} where name = ${name} and runners = ${runners}`,
+        sql`delete from ${table('saga_schedule')} where name = ${name} and runners = ${runners}`,
       )
-      if (retired === 1) await removeSagas(tx, runs)
-      return retired === 1
+      if (retired === 0) return false
+      if (run?.has_committed)
+        await tx.execute(
+          sql`update ${table('saga')} set state = 'completed', ended_at_ms = ${dialect.nowMs}, held_epoch = null,
+            due_at_ms = null, reason = null, interruptions = 0 where id = ${run.id}`,
+        )
+      else if (run) await removeSagas(tx, [run])
+      return true
     }),
   )
 }
 
+interface AbandonedRun extends EndedSaga {
+  readonly has_committed: unknown
+}
+
 /**
- * Selects the schedule's unfinished run if it has had no effect, and no process has its code. Nothing else could
- * end such a run. The only call of a schedule's function is the transaction `run`.
+ * Selects the schedule's unfinished run if no process has its code, and it can end without that code: it has made
+ * no call, or it is a function, whose only call is the transaction `run`. Nothing else could end such a run.
  */
-function abandonedRun(store: Store, name: string): Sql {
+function abandonedRun(store: Store, name: string, runners: readonly ScheduleRunner[]): Sql {
   const { table } = store
-  return sql`select id, incarnation from ${table('saga')} as s
-    where id = (select run_id from ${table('saga_schedule')} where name = ${name}) and state = 'running'
+  const calls = sql`select 1 from ${table('saga_call')} where incarnation = s.incarnation`
+  const exceptRun = runners.every(({ isFunction }) => isFunction)
+    ? sql` and (s.name <> ${name} or kind not in ('transaction', 'compensate') or (kind = 'transaction' and step <> 'run'))`
+    : sql``
+  return sql`select id, incarnation, (${calls} and kind = 'transaction' and outcome = 'done' limit 1) as has_committed from ${table('saga')} as s
+    where id = (select run_id from ${table('saga_schedule')} where name = ${name}) and state in ('running', 'compensating')
       and not exists (select 1 from ${table('lease')} where scope = 'saga/' || s.name || '/members' and ${isLeased(store)})
-      and not exists (select 1 from ${table('saga_call')} where incarnation = s.incarnation
-        and (s.name <> ${name} or kind <> 'transaction' or step <> 'run' or outcome = 'done'))`
+      and not exists (${calls}${exceptRun})`
 }
 
 function itemOf({ topic, group }: GroupName): Item {

@@ -16,6 +16,8 @@ export interface ScheduleVersion {
 export interface ScheduleRunner extends ScheduleVersion {
   /** The runner's name among the members of the saga's lease scope. */
   readonly owner: string
+  /** As in `Recurring`. It lets an operator end a run without the code. */
+  readonly isFunction?: boolean | undefined
 }
 
 export interface ScheduleRow extends ScheduleVersion {

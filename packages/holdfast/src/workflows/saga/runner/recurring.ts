@@ -40,6 +40,8 @@ export interface Recurring {
   readonly timezone?: string | undefined
   /** The saga receives the tick as its input. */
   readonly saga: AnySaga
+  /** True if the saga only runs the schedule's function, as the transaction `run`. */
+  readonly isFunction?: boolean
 }
 
 /** Between ticks, the rows are read once for this many polls of the runner: each second by default. */
@@ -117,7 +119,7 @@ class OwnSchedule {
     this.name = recurring.name
     this.#store = store
     this.#recurring = recurring
-    this.#me = { ...versionOf(recurring), owner }
+    this.#me = { ...versionOf(recurring), owner, isFunction: recurring.isFunction }
   }
 
   /** Advances the schedule if `seen` calls for that. Returns the milliseconds until its next tick. */
