@@ -172,9 +172,12 @@ export class SagaRun {
   /** Writes the row with the next commit. */
   put(given: CallRow): CallRow {
     const writes = this.writer.pending()
-    if (this.calls.get(given.position) === undefined) writes.newCalls.add(given.position)
+    const before = this.calls.get(given.position)
+    if (before === undefined) writes.newCalls.add(given.position)
     const row = this.calls.set(given)
     writes.calls.set(row.position, row)
+    // The runner has survived an attempt, so the next crash is the first in a row.
+    if (row.attempts > (before?.attempts ?? 0)) this.#resetCrashes(writes)
     if (row.stage === STAGE.begun) return row
     this.#noteProgress(writes)
     if (this.attempts.has(row.position))
@@ -196,6 +199,10 @@ export class SagaRun {
 
   #noteProgress(writes?: PendingWrites): void {
     if (this.env.alwaysReplay) this.#yielding = true
+    this.#resetCrashes(writes)
+  }
+
+  #resetCrashes(writes?: PendingWrites): void {
     if (this.#hasProgress) return
     this.#hasProgress = true
     const pending = writes ?? this.writer.pending()

@@ -40,6 +40,8 @@ const OVERDUE_MS = 1_000
 export class SagaLoader {
   /** From the latest poll. See `PollResult`. */
   idleMs = 0
+  /** Resolves when the latest claim has failed, or its sagas are in memory. */
+  loaded: Promise<unknown> = Promise.resolve()
   readonly floor: DueFloor
   readonly #usageFloors = new Map<string, number>()
   readonly #parts: LoaderOptions
@@ -105,10 +107,17 @@ export class SagaLoader {
     runs.isBehind = due.some((partition) => roomIn(partition) === 0)
     if (wanted.length === 0) return hasMoreEvents
     const room = Math.max(1, Math.min(...wanted.map(roomIn)))
-    const claimed = await this.#claim(wanted)
+    const loading = this.#load(wanted)
+    this.loaded = loading.catch(() => {})
+    return (await loading) >= room || hasMoreEvents
+  }
+
+  /** Claims due sagas and runs them. Returns their number. */
+  async #load(partitions: readonly string[]): Promise<number> {
+    const claimed = await this.#claim(partitions)
     await failpoint('saga.claimed')
     for (const one of claimed) this.#start(one)
-    return hasMoreEvents || claimed.length >= room
+    return claimed.length
   }
 
   async #markOverdue(due: readonly string[]): Promise<void> {

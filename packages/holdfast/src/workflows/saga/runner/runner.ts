@@ -67,8 +67,7 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
   readonly #wakeup = new Wakeup()
   /** Undefined until the runner has checked its tables, and after it has stopped. */
   #working: { readonly partitions: Partitions; readonly loader: SagaLoader } | undefined
-  /** A stop keeps its leases until these have ended: the latest poll, and the release of interrupted sagas. */
-  #polled: Promise<unknown> | undefined
+  /** A stop keeps its leases until it has released the interrupted sagas. */
   #handedBack: Promise<void> | undefined
 
   constructor(store: Store, options: ResolvedRunner) {
@@ -112,12 +111,17 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
 
   /** Prepares to hand the partition to another runner: parks each of its sagas before the next step. */
   async #drain(partition: string): Promise<void> {
-    if (this.#isStopping) await this.#polled?.catch(() => {})
-    const runs = this.#runs.of(partition)
-    for (const run of runs) run.yield()
-    await this.#runs.left(runs)
+    await this.#park(() => this.#runs.of(partition))
     if (this.#isStopping) await this.#journal.drained()
     await this.#handedBack
+  }
+
+  /** Includes the sagas of a claim in flight. If they stayed held, the next holder would count a crash. */
+  async #park(select: () => SagaRun[]): Promise<void> {
+    await this.#working?.loader.loaded
+    const runs = select()
+    for (const run of runs) run.yield()
+    await this.#runs.left(runs)
   }
 
   #lost({ name, epoch, signal }: HeldLease): void {
@@ -262,8 +266,7 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
       let waitMs = this.#options.pollIntervalMs
       let unwatch: (() => void) | undefined
       try {
-        this.#polled = loader.poll()
-        const hasMore = await this.#polled
+        const hasMore = await loader.poll()
         polling.succeeded()
         if (hasStarted()) life.started()
         if (hasMore) continue
@@ -371,11 +374,14 @@ export class SagaRunner extends BackgroundPart implements LocalRunner {
       this.#runs.all().map(({ id, attempts }) => [id, [...attempts.values()].at(-1)?.call.step ?? null]),
     )
     this.#loseAll(aborting.reason)
-    if (steps.size === 0) return
     const signal = AbortSignal.timeout(HAND_BACK_MS)
     try {
-      await orAbort(this.#journal.drained(), signal)
-      await release(this.#store, partitions.held(), [...steps.keys()], { steps, signal })
+      if (steps.size > 0) {
+        await orAbort(this.#journal.drained(), signal)
+        await release(this.#store, partitions.held(), [...steps.keys()], { steps, signal })
+      }
+      const parked = this.#park(() => this.#runs.all())
+      await orAbort(parked, signal)
     } catch (error) {
       log.warn('could not release interrupted sagas; the next runner will assume a crash', { error })
     }
