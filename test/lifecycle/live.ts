@@ -183,6 +183,7 @@ class Year {
     production.otherServices.condition = 'healthy'
     await this.#snapshot?.end()
     await act(production, { action: 'workers.resume', filter: { all: true } })
+    ledger.crashes.push(ledger.now()) // all leases expire
     await this.#jump(DAY_MS) // delayed events become due
     await production.beginDeploy(application.versions.length - 1)
     await production.finishDeploy()
