@@ -123,6 +123,18 @@ describe.each(storeKinds)('schedules on %s', (kind) => {
     expect(await effects()).toEqual(['first'])
   })
 
+  it('retiring keeps the run of a saga that only looks like a failing function', async () => {
+    const { hf } = await freshShop(kind)
+    const retry = { initialDelayMs: DAY, maxDelayMs: DAY }
+    const saga = hf.saga('daily', (s, _: Date) =>
+      s.transaction('run', () => Promise.reject(new Error('down')), { retry }),
+    )
+    await advance(hf.worker([hf.cron('daily', dailyIn(12), saga)]), DAY)
+    const admin = createAdmin(hf)
+    await admin.run({ action: 'schedules.retire', filter: { name: 'daily' } }, by)
+    expect((await admin.sagas())?.items).toMatchObject([{ state: 'running' }])
+  })
+
   it('counts an overdue tick as lag, until an operator retires the schedule', async () => {
     const { hf, url } = await freshShop(kind)
     const run = (...words: string[]) => holdfast([...words, '--store', url])
