@@ -97,16 +97,16 @@ export class BranchPosition {
       this.assertUsable(name)
       assertName(kind, name)
       call = this.#next(kind, name)
+      if (call.row !== undefined && !this.#matchesRow(call, call.row)) return never()
+      if (call.row === undefined && run.calls.unreached.has(call.step) && !this.signal.aborted) {
+        // The code has taken another path since a retry. As a new call, this one would repeat its effect.
+        this.#changed(call, `"${call.step}" at another position`, `${kind} "${call.step}"`)
+        return never()
+      }
     } catch (error) {
       const rejected = Promise.reject(error)
       rejected.catch(() => {})
       return rejected
-    }
-    if (call.row !== undefined && !this.#matchesRow(call, call.row)) return never()
-    if (call.row === undefined && run.calls.unreached.has(call.step) && !this.signal.aborted) {
-      // The code has taken another path since a retry. As a new call, this one would repeat its effect.
-      this.#changed(call, `"${call.step}" at another position`, `${kind} "${call.step}"`)
-      return never()
     }
     if (call.row === undefined && run.calls.size >= CALLS_MAX && !this.#isEnding && !run.env.dry) {
       // Mark the saga as stuck instead of throwing, because a loop that catches the error would never end.
@@ -243,7 +243,26 @@ export class BranchPosition {
     return false
   }
 
+  /**
+   * Fails the saga if a new failure has led its code away from a call that a retry has kept. No deploy would
+   * resolve that mismatch. The kept call stays unreached, so the saga can be retried again.
+   * @throws the reason of `signal` in that case, or if the branch was aborted before
+   */
+  #failIfDiverted(call: PositionedCall): void {
+    const { calls, cancellation } = this.run
+    const kept = calls.unreached.get((call.row ?? call).step)
+    if (kept === undefined) return
+    calls.set(kept)
+    this.signal.throwIfAborted()
+    const failed = calls.lastNewFailure(call.madeAfter)
+    if (failed === undefined) return
+    const reason = `"${failed.step}" failed after a retry, and the code took another path than the one to "${kept.step}"`
+    cancellation.fail(new HoldfastError('SAGA_STATE', { reason }))
+    this.signal.throwIfAborted()
+  }
+
   #changed(call: PositionedCall, recorded: string, called: string): void {
+    this.#failIfDiverted(call)
     const where = this.path === '' ? 'the saga' : `branch "${this.path.slice(0, -1)}"`
     const location = `call ${call.position.slice(this.path.length)} of ${where}`
     this.run.codeChanged(location, recorded, called)

@@ -68,6 +68,13 @@ export class Cancellation {
     this.abortCalls(error)
   }
 
+  /** Makes the saga fail, whatever its code catches. Does nothing once the pivot has begun. */
+  fail(error: unknown): void {
+    if (this.#pivot !== 'ahead') return
+    this.#cancelled ??= { kind: 'failed', error: recordError(error) }
+    this.abortCalls(error)
+  }
+
   /** Calls `onDue` after `delayMs`, unless `disable` is called first. */
   setDeadline(delayMs: number, onDue: () => void): void {
     if (delayMs <= 0) onDue()

@@ -67,6 +67,14 @@ export class RecordedCalls {
     return undefined
   }
 
+  /** Returns the last failure among the deliveries up to `order`. Ignores the rows of earlier incarnations. */
+  lastNewFailure(order: number): CallRow | undefined {
+    return [...this].findLast(
+      ({ caller, outcome, deliveryOrder }) =>
+        caller === null && outcome !== 'done' && deliveryOrder > 0 && deliveryOrder <= order,
+    )
+  }
+
   nextOrder(): number {
     this.#lastOrder += 1
     return this.#lastOrder
