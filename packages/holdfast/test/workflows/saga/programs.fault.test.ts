@@ -151,12 +151,13 @@ async function runWithKills({ random, programs, at, stores }: Round): Promise<vo
   const { own, twoPhase } = stores
   const definition = toSaga(stores)
   for (const program of programs) await definition.start(own, program.seed, { id: idOf(program) })
+  // Four kills and two lost leases in a row would rightly make a saga stuck. The survivors' leases must
+  // therefore outlast the stalls of a busy machine.
+  const survivor = { version: 2, ttlMs: 4_000 }
   const launch = (failpoint?: string) =>
     startFixture<{ ready: boolean }>(PROCESS, {
       // The last process runs the new version of the code.
-      args: [
-        JSON.stringify({ ...at, ...(failpoint === undefined ? { version: 2 } : { failpoint, version: 1 }) }),
-      ],
+      args: [JSON.stringify({ ...at, ...(failpoint === undefined ? survivor : { failpoint, version: 1 }) })],
     })
   const sendEvents = async (): Promise<void> => {
     for (const program of programs) {
