@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import * as driver from '@platformatic/kafka'
 import { afterAll, describe, onTestFinished } from 'vitest'
 import { type KafkaServerOptions, kafkaIsMissing, ownKafka } from '../../../../../../test/support/kafka.ts'
+import { isStopped } from '../../../../../../test/support/process-killer.ts'
 import type { OwnServer } from '../../../../../../test/support/servers.ts'
 import { until } from '../../../../../../test/support/wait.ts'
 import {
@@ -85,6 +86,7 @@ export async function whileFrozen(node: OwnServer, act: () => Promise<unknown>):
   const pid = Number(readFileSync(join(node.folder, 'group'), 'utf8'))
   process.kill(pid, 'SIGSTOP')
   try {
+    await until(() => isStopped(pid)) // the other threads keep replying until one has taken the signal
     await act()
   } finally {
     process.kill(pid, 'SIGCONT')
