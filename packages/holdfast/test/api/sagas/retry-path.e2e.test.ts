@@ -22,18 +22,23 @@ describe.each(storeKinds)('a retry that takes another path on %s', (kind) => {
           compensate: (tx) => Promise.resolve(call('release')()).then(() => record(tx, 'release')),
           compensateRetry: slowly,
         })
+        const fallBack = async (s: Pick<typeof root, 'step'>) =>
+          /input|skips|early/.test(path) ? 'none' : s.step('voucher', call('voucher'))
+        const isCutShort = (input: string) => path === 'returns early' && input !== 'card'
+        const hasFee = (input: string) => path === 'skips a step' && input === 'card'
         async function pay(s: Pick<typeof root, 'step' | 'sleep' | 'transaction' | 'child'>) {
-          const fallBack = async () =>
-            /input|skips/.test(path) ? 'none' : s.step('voucher', call('voucher'))
-          const paid = s.step('card', call('card'), { retry: cardRetry, compensate() {} }).catch(fallBack)
+          const paid = s
+            .step('card', call('card'), { retry: cardRetry, compensate() {} })
+            .catch(() => fallBack(s))
           const input = await (path === 'catches everything' ? paid.catch(() => 'none') : paid)
-          if (path === 'skips a step' && input === 'card') await s.step('fee', () => {}, { compensate() {} })
+          if (isCutShort(input)) return
+          if (hasFee(input)) await s.step('fee', () => {}, { compensate() {} })
           if (path === 'meets a sleep') await s.sleep('pause', 1)
           if (path === 'changes an input') await s.child('receipt', receipt, input, { compensate: false })
           await s.transaction('mail', (tx) => record(tx, 'mail'))
         }
         if (isPatched && root.patched('check')) await root.step('check', () => {})
-        await (path === 'is in a branch' ? root.all('all', { pay }) : pay(root))
+        await (/branch|early/.test(path) ? root.all('all', { pay }) : pay(root))
         await root.step('ship', call('ship'), once)
       })
     const [saga, admin] = [define(true), createAdmin(hf)]
@@ -71,6 +76,14 @@ describe.each(storeKinds)('a retry that takes another path on %s', (kind) => {
     await advance(worker, HOUR)
     expect(await order.state()).toBe('completed')
     expect(await effects()).toEqual(['reserve', 'mail', 'release', 'reserve', 'release', 'reserve'])
+  })
+
+  it('completes, and leaves the kept effect, if the new path does not conflict with it', async () => {
+    const { down, order, worker, effects } = await failedOrder('returns early')
+    down.add('card').delete('ship')
+    await worker.drain()
+    expect(await order.state()).toBe('completed')
+    expect(await effects()).toEqual(['reserve', 'mail', 'release', 'reserve'])
   })
 
   it('ends if the code catches its cancellation', async () => {

@@ -79,7 +79,7 @@ async function operate(
     const { state, reason } = await until(
       async () => {
         const [row] = await own.read<{ state: string; reason: string | null }>(
-          sql`select state, reason from holdfast_saga where id = ${id} and (state not in ('running', 'compensating') or reason like '%SAGA_CHANGED%')`,
+          sql`select state, reason from holdfast_saga where id = ${id} and (state not in ('running', 'compensating') or mismatched_at_ms is not null)`,
         )
         return row
       },
@@ -88,27 +88,27 @@ async function operate(
     history.push(`${state} while ${down.get(id)} is down: ${await journalOf(own, id)}`)
     const about = `seed ${program.seed}\n${history.join('\n')}\n${reason?.slice(0, 300)}\n`
     expect(await problemsOf(program, world, state, warnings.join()), about).toEqual([])
-    const isChanged = reason?.includes('SAGA_CHANGED')
-    // Only a fork, or a new failure that the code catches, may lead away from the calls that were kept.
-    if (isChanged) expect(id !== idOf(program) || (round > 0 && down.get(id) !== undefined), about).toBe(true)
-    if (isChanged || round === 3 || id !== idOf(program) || !['failed', 'stuck'].includes(state)) return
-    down.set(id, round === 0 && random() < 0.4 ? pick(steps)?.name : undefined)
+    // The code never changes, so a saga that waits for other code would wait for ever.
+    expect(['completed', 'failed', 'cancelled', 'stuck'], about).toContain(state)
+    if (state === 'failed')
+      expect(reason, about).toMatch(/SAGA_STEP_FAILED|the program throws|another path|Fork/)
+    if (round === 3) return
+    const outage = random() < 0.5 ? pick(steps)?.name : undefined
+    for (const next of [idOf(program), id, `${id}/fork`]) down.set(next, outage)
     const filter = { ids: [id] }
     const retry = { action: 'sagas.retry', filter } as const
-    const from = pick(program.nodes).name
+    const from = pick((await admin.saga(id))?.timeline.filter(({ step }) => step !== '') ?? []).step
+    const fork = { action: 'sagas.fork', filter, from, newId: `${id}/fork` } as const
     const overrides = state === 'stuck' ? (['sagas.skip', 'sagas.compensate'] as const) : []
     const request = pick<ActionRequest>([
-      retry,
-      retry,
-      retry,
-      retry,
-      { action: 'sagas.fork', filter, from, newId: `${id}/fork` },
+      ...(state === 'completed' ? [] : [retry, retry]),
+      fork,
       ...overrides.map((action) => ({ action, filter })),
     ])
     const preview = await admin.run(request, { actor: 'test', dryRun: true })
     const { ids } = await admin.run(request, { actor: 'test' })
     if (request === retry) expect(ids, about).toEqual(preview.ids)
-    if (ids.length === 0) return
+    if (ids.length === 0) continue
     history.push(`${request.action} ${from}`)
     warnings.push(...(preview.warnings ?? []))
     if (request.action === 'sagas.fork') id = `${id}/fork`
@@ -121,7 +121,7 @@ async function problemsOf(
   state: string,
   warnings: string,
 ): Promise<string[]> {
-  const select = sql`select what from effects where saga in (${idOf(program)}, ${`${idOf(program)}/fork`}) order by rowid`
+  const select = sql`select what from effects where saga = ${idOf(program)} or saga like ${`${idOf(program)}/fork%`} order by rowid`
   const effects = [...(await own.read(select)), ...(await other.read(select))].map(({ what }) => what)
   return program.nodes.flatMap((node) =>
     stepsOf(node).flatMap(({ name }) => {

@@ -2,13 +2,9 @@
 
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
-import {
-  adviseFork,
-  ERASED_REFUSAL,
-  keptByFork,
-  refusalToRetry,
-} from '../../../workflows/saga/admin/operator-actions.ts'
+import { adviseFork, ERASED_REFUSAL, refusalToRetry } from '../../../workflows/saga/admin/operator-actions.ts'
 import type { StuckReason } from '../../../workflows/saga/execution/saga-run.ts'
+import { planFork } from '../../../workflows/saga/journal/fork-plan.ts'
 import { readTrees } from '../../../workflows/saga/journal/journal-tree.ts'
 import { effectsOf, type JournalTree } from '../../../workflows/saga/journal/retry-plan.ts'
 import { type CallRow, STAGE } from '../../../workflows/saga/journal/rows.ts'
@@ -74,8 +70,8 @@ function risksOf(
 ): (row: CallRow) => string | false {
   switch (request.action) {
     case 'sagas.fork': {
-      const kept = keptByFork(calls, request.from)
-      return (row) => !kept.has(row) && 'was not compensated, and may take effect a second time'
+      const kept = new Set(planFork(calls, request.from).map((row) => row.position))
+      return (row) => !kept.has(row.position) && 'was not compensated, and may take effect a second time'
     }
     case 'sagas.skip': {
       const risk =

@@ -152,7 +152,7 @@ function readLastCalls(reader: BoundedReader, { incarnation }: DetailsRow): Prom
   return store.read(
     sql`select position, stage, kind, step, outcome, ${limited('result', limitOf(reader, RESULT_BYTES_MAX))}, error, attempts, caller,
         due_at_ms, began_at_ms, settled_at_ms, finished_at_ms
-      from ${store.table('saga_call')} where incarnation = ${incarnation} order by begin_order desc limit ${limitOf(reader, CALLS_MAX) + 1}`,
+      from ${store.table('saga_call')} where incarnation = ${incarnation} and kind <> 'order' order by begin_order desc limit ${limitOf(reader, CALLS_MAX) + 1}`,
   )
 }
 

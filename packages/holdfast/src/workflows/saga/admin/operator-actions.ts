@@ -8,8 +8,9 @@ import type { CompensationCause } from '../execution/cancellation.ts'
 import type { StuckReason } from '../execution/saga-run.ts'
 import { insertDecision, readCalls } from '../journal/call-statements.ts'
 import { type Found, findSagaRow, insertCopy, restart } from '../journal/copy-saga.ts'
+import { planFork } from '../journal/fork-plan.ts'
 import { type JournalTree, planRetry } from '../journal/retry-plan.ts'
-import { type CallRow, NOT_REACHED, newIncarnation, type SagaRow, STAGE } from '../journal/rows.ts'
+import { type CallRow, newIncarnation, type SagaRow, STAGE } from '../journal/rows.ts'
 import { encodeSagaResult } from '../journal/value.ts'
 import { setWoken } from '../journal/wake-runners.ts'
 
@@ -106,18 +107,7 @@ export function fork(
         reason: `saga "${id}" cannot be forked before its parent "${saga.parentId}" has ended`,
       })
     if (from !== undefined && !calls.some(({ step }) => step === from)) throw noStep(id, from, calls)
-    const kept = keptByFork(calls, from)
-    // The recorded order ends at the first delivery that the new saga has to make again.
-    const untilOrder = Math.min(
-      ...calls.filter((row) => !kept.has(row)).map((row) => row.deliveryOrder || Infinity),
-    )
-    const copies = [...kept].map((row) => ({
-      ...row,
-      deliveryOrder: row.deliveryOrder < untilOrder ? row.deliveryOrder : 0,
-      // A stuck saga may still owe the compensation of a call, so its code must reach that call.
-      madeAfter: hasCompensated && row.madeAfter >= untilOrder ? NOT_REACHED : row.madeAfter,
-    }))
-    await insertCopy(tx, saga, { id: newId, incarnation: newIncarnation() }, copies)
+    await insertCopy(tx, saga, { id: newId, incarnation: newIncarnation() }, planFork(calls, from))
     const reason = JSON.stringify({ name: 'Fork', message: `continued as "${newId}"`, continuedAs: newId })
     const { table, dialect } = store
     await tx.execute(
@@ -125,19 +115,6 @@ export function fork(
         ended_at_ms = coalesce(ended_at_ms, ${dialect.nowMs}) where id = ${id}`,
     )
   })
-}
-
-export function keptByFork(calls: readonly CallRow[], from: string | undefined): Set<CallRow> {
-  const hasCompensated = calls.some(({ kind }) => kind === 'compensate')
-  const first = calls.find(({ step }) => step === from)?.beginOrder ?? Infinity
-  // If only single calls were compensated, such as the losers of `s.race`, keep their rows. The replay
-  // needs these rows to take the same path through the code.
-  return new Set(
-    calls.filter(
-      ({ beginOrder, stage, kind }) =>
-        beginOrder < first && !(hasCompensated && stage === STAGE.compensated) && kind !== 'compensate',
-    ),
-  )
 }
 
 export const ERASED_REFUSAL = 'cannot run again, because its data was erased'

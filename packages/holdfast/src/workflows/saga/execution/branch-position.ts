@@ -58,8 +58,10 @@ export class BranchPosition {
   #number = 0
   #closed: 'pivot' | 'ended' | undefined
   readonly #names = new Map<string, number>()
-  /** Rejects the calls whose outcome the code has not received. */
-  readonly #undelivered = new Set<(reason: unknown) => void>()
+  /** Rejects the calls whose outcome the code has not received, by position. */
+  readonly #undelivered = new Map<string, (reason: unknown) => void>()
+  /** Offers the outcomes again that were held back. See `#wouldOvertake`. */
+  readonly #held: (() => void)[] = []
 
   constructor(run: SagaRun, { path, signal, forward, lastMs }: BranchPositionOptions) {
     this.run = run
@@ -125,22 +127,27 @@ export class BranchPosition {
     const { position } = call
     const isRecorded = isDelivered(call)
     return new Promise<T>((resolve, reject) => {
-      if (!isRecorded) this.#undelivered.add(reject)
+      if (!isRecorded) this.#undelivered.set(position, reject)
       if (signal.aborted) this.#rejectUndelivered()
       const onEnded = (settle: () => void): void => {
         run.openCalls.delete(position)
         const row = run.calls.get(position)
         const deliver = (): void => {
-          if (!isRecorded && !this.#undelivered.delete(reject)) return
+          if (!isRecorded && !this.#undelivered.delete(position)) return
           if (row !== undefined) this.#noteDelivery(position, isRecorded)
           settle()
+          for (const offer of this.#held.splice(0)) offer()
         }
         // A call without a row was invalid, and fails at the same point in every run.
         if (row === undefined || (signal.aborted && !isRecorded)) deliver()
         else if (isRecorded) run.timeline.repeat(position, deliver)
         else {
           const atMs = WAITS.has(row.kind) ? run.timeline.nowMs : (row.settledAtMs ?? 0)
-          run.timeline.add({ atMs, rank: -1, signal }, deliver)
+          const offer = (): void =>
+            run.timeline.add({ atMs, rank: -1, signal }, () =>
+              this.#wouldOvertake(row) ? this.#held.push(offer) : deliver(),
+            )
+          offer()
         }
         run.leave()
       }
@@ -150,6 +157,16 @@ export class BranchPosition {
       )
       run.openCalls.set(position, ended)
     })
+  }
+
+  /** True if a fork must deliver another outcome first, so that the kept calls ahead get their positions. */
+  #wouldOvertake({ position, deliveryOrder }: CallRow): boolean {
+    const ranks = this.run.calls.originalRanks
+    if (ranks.size === 0 || deliveryOrder > 0) return false
+    const rankOf = (at: string): number => ranks.get(at) ?? Infinity
+    return (
+      [...this.#undelivered.keys()].some((other) => rankOf(other) < rankOf(position)) && this.#hasRowsAhead()
+    )
   }
 
   #noteDelivery(position: string, isRecorded: boolean): void {
@@ -163,7 +180,7 @@ export class BranchPosition {
 
   #rejectUndelivered(): void {
     if (this.run.over) return
-    for (const reject of this.#undelivered) reject(this.signal.reason)
+    for (const reject of this.#undelivered.values()) reject(this.signal.reason)
     this.#undelivered.clear()
     this.run.timeline.advance()
   }
@@ -256,7 +273,7 @@ export class BranchPosition {
     this.signal.throwIfAborted()
     const failed = calls.lastNewFailure(call.madeAfter)
     if (failed === undefined) return
-    const reason = `"${failed.step}" failed after a retry, and the code took another path than the one to "${kept.step}"`
+    const reason = `"${failed.step}" failed after a retry or fork, and the code took another path than the one to "${kept.step}"`
     cancellation.fail(new HoldfastError('SAGA_STATE', { reason }))
     this.signal.throwIfAborted()
   }
@@ -334,7 +351,10 @@ export class BranchPosition {
 
   /** True if an earlier run has already passed this point in the code, according to the journal. */
   #isReplayed(): boolean {
-    if (this.run.timeline.awaited !== undefined) return true
+    return this.run.timeline.awaited !== undefined || this.#hasRowsAhead()
+  }
+
+  #hasRowsAhead(): boolean {
     for (const { position } of this.run.calls) {
       if (!position.startsWith(this.path)) continue
       const rest = position.slice(this.path.length)

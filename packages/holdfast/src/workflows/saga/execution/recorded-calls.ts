@@ -1,4 +1,4 @@
-import { type CallRow, NOT_REACHED, STAGE } from '../journal/rows.ts'
+import { type CallRow, markerRow, NOT_REACHED, originalOrder, STAGE } from '../journal/rows.ts'
 
 /** The in-memory copy of one saga's call rows, by position. Includes rows that are not durable yet. */
 export class RecordedCalls {
@@ -7,14 +7,17 @@ export class RecordedCalls {
   readonly #unreplayed = new Set<string>()
   /** The calls that a retry has kept, by name. The code need not reach them, because an earlier call may fail. */
   readonly unreached = new Map<string, CallRow>()
+  /** In a fork: the place of each position among the original's deliveries. */
+  readonly originalRanks: ReadonlyMap<string, number>
   #lastOrder = 0
 
   constructor(loaded: readonly CallRow[]) {
+    this.originalRanks = new Map(originalOrder(loaded).map((position, rank) => [position, rank]))
     for (const row of loaded) {
       this.set(row)
       this.#lastOrder = Math.max(this.#lastOrder, row.beginOrder)
       if (row.madeAfter === NOT_REACHED) this.unreached.set(row.step, row)
-      else if (row.kind !== 'compensate' && row.kind !== 'confirm') this.#unreplayed.add(row.position)
+      else if (row.step !== '') this.#unreplayed.add(row.position)
     }
   }
 
@@ -82,26 +85,6 @@ export class RecordedCalls {
 
   /** Builds the row that records the saga's decision to compensate or to confirm. */
   newDecision(kind: 'compensate' | 'confirm', result: string | null, nowMs: number): CallRow {
-    return {
-      position: `#${kind}`,
-      beginOrder: this.nextOrder(),
-      deliveryOrder: 0,
-      madeAfter: 0,
-      stage: STAGE.settled,
-      kind,
-      step: '',
-      inputHash: null,
-      idsDrawn: 0,
-      outcome: 'done',
-      result,
-      error: null,
-      attempts: 0,
-      failures: 0,
-      dueAtMs: null,
-      beganAtMs: nowMs,
-      settledAtMs: nowMs,
-      finishedAtMs: null,
-      caller: null,
-    }
+    return markerRow(kind, result, this.nextOrder(), nowMs)
   }
 }

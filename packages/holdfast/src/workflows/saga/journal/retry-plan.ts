@@ -43,6 +43,7 @@ const WITHOUT_EFFECT: ReadonlySet<CallKind> = new Set([
   'patch',
   'compensate',
   'confirm',
+  'order',
 ])
 
 /** Returns the names of the calls that have or may have an effect: this call, or the calls of its child. */
@@ -56,7 +57,7 @@ export function effectsOf(tree: JournalTree, row: CallRow): string[] {
 }
 
 export function planRetry(tree: JournalTree): RetryPlan {
-  const calls = tree.calls.filter(({ kind }) => kind !== 'compensate' && kind !== 'confirm')
+  const calls = tree.calls.filter(({ step }) => step !== '')
   const effects = new Set(calls.filter((row) => effectsOf(tree, row).length > 0))
   const verdicts = judge(calls, effects)
   const again = calls.filter((row) => verdicts.get(row) !== 'keep')
@@ -66,15 +67,23 @@ export function planRetry(tree: JournalTree): RetryPlan {
   const kept = calls
     .filter((row) => verdicts.get(row) !== 'forget' && !unordered.has(row))
     .map((row) => ({
-      ...(verdicts.get(row) === 'reopen' ? reopened(tree, row) : row),
+      ...(verdicts.get(row) === 'reopen' ? reopened(row, unfinishedChild(tree, row)) : row),
       deliveryOrder: row.deliveryOrder < untilOrder ? row.deliveryOrder : 0,
       madeAfter: row.madeAfter < untilOrder ? row.madeAfter : NOT_REACHED,
     }))
+  // A fork needs its original's order until it has reached the calls that it took over.
+  if (hasUnreachedCalls(calls)) kept.push(...tree.calls.filter(({ kind }) => kind === 'order'))
   const endangered = [...effects].find((row) => unordered.has(row))
   const refusal = endangered
     ? `"${endangered.step}" was not compensated, and could be repeated if concurrent calls end in another order`
     : (refusalOfChildren(tree, again) ?? futility(tree, again, effects))
   return { kept, refusal }
+}
+
+/** Ignores the rows that stay marked after the code has passed them, because nothing writes them again. */
+function hasUnreachedCalls(calls: readonly CallRow[]): boolean {
+  const decided = calls.filter((row) => isGroup(row) && row.result !== null)
+  return calls.some((row) => row.madeAfter === NOT_REACHED && row.kind !== 'patch' && !isLoser(row, decided))
 }
 
 function judge(calls: readonly CallRow[], effects: ReadonlySet<CallRow>): Map<CallRow, Verdict> {
@@ -86,8 +95,7 @@ function judge(calls: readonly CallRow[], effects: ReadonlySet<CallRow>): Map<Ca
     (WITHOUT_EFFECT.has(row.kind) && row.kind !== 'all' ? isPast : ledToEffect)(row)
   const decided = calls.filter((row) => isGroup(row) && row.result !== null)
   const final = decided.filter(stays)
-  const hasLost = ({ step }: CallRow): boolean =>
-    final.some((group) => step.startsWith(`${group.step}/`) && !isInDecidingBranch(step, group))
+  const hasLost = (row: CallRow): boolean => isLoser(row, final)
   // After this delivery, the code may take another path. No call with an effect was made after it.
   const turn = firstDelivery(
     [...decided, ...calls.filter(hasFailed)].filter((row) => !stays(row) && !hasLost(row)),
@@ -99,7 +107,7 @@ function judge(calls: readonly CallRow[], effects: ReadonlySet<CallRow>): Map<Ca
     return row.stage === STAGE.begun || row.stage === STAGE.compensated ? 'reopen' : 'keep'
   }
   function withoutEffect(row: CallRow): Verdict {
-    if (row.madeAfter >= turn) return 'forget'
+    if (row.madeAfter >= turn && !ledToEffect(row)) return 'forget'
     if (isGroup(row)) return stays(row) ? 'keep' : 'reopen'
     if (row.kind === 'patch') return 'keep'
     return (hasFailed(row) || WITHOUT_EFFECT.has(row.kind)) && stays(row) && !hasLost(row) ? 'keep' : 'forget'
@@ -107,12 +115,12 @@ function judge(calls: readonly CallRow[], effects: ReadonlySet<CallRow>): Map<Ca
   return new Map(calls.map((row) => [row, effects.has(row) ? withEffect(row) : withoutEffect(row)]))
 }
 
-function reopened(tree: JournalTree, row: CallRow): CallRow {
+export function reopened(row: CallRow, child?: JournalTree | 'unknown'): CallRow {
   return {
     ...row,
     stage: STAGE.begun,
     outcome: isGroup(row) || row.kind === 'child' ? null : 'failed',
-    result: unfinishedChild(tree, row) === undefined ? null : RETRY_CHILD,
+    result: child === undefined ? null : RETRY_CHILD,
     attempts: 0,
     failures: 0,
     dueAtMs: null,
@@ -129,7 +137,7 @@ function unorderedCalls(calls: readonly CallRow[], untilOrder: number): Set<Call
   for (const row of calls
     .filter(({ madeAfter }) => madeAfter !== NOT_REACHED)
     .sort((a, b) => a.madeAfter - b.madeAfter)) {
-    const path = row.position.slice(0, row.position.lastIndexOf('/') + 1)
+    const path = pathOf(row)
     const open = openByPath.get(path) ?? []
     while (open[0] !== undefined && (open[0].deliveryOrder || Infinity) <= row.madeAfter) open.shift()
     if (row.madeAfter >= untilOrder && (open[0]?.madeAfter ?? Infinity) < row.madeAfter) interleaved.add(path)
@@ -181,21 +189,34 @@ function unfinishedChild({ children }: JournalTree, { step }: CallRow): JournalT
 }
 
 /** Returns a test for calls whose outcome the code had received when it made one of the `later` calls. */
-function precedes(later: Iterable<CallRow>): (row: CallRow) => boolean {
+export function precedes(later: Iterable<CallRow>): (row: CallRow) => boolean {
   const last = Math.max(0, ...[...later].map(({ madeAfter }) => madeAfter))
-  return ({ deliveryOrder }) => deliveryOrder > 0 && deliveryOrder <= last
+  // A call that was kept but not reached has no place in the order. It follows the outcomes that were kept with it.
+  const unreached = [...later].filter(({ madeAfter }) => madeAfter === NOT_REACHED)
+  const lastMs = Math.max(...unreached.map((row) => row.settledAtMs ?? row.beganAtMs))
+  return ({ deliveryOrder, caller, settledAtMs }) =>
+    (deliveryOrder > 0 && deliveryOrder <= last) || (caller !== null && (settledAtMs ?? Infinity) <= lastMs)
 }
 
-function firstDelivery(calls: readonly CallRow[]): number {
+export function firstDelivery(calls: readonly CallRow[]): number {
   return Math.min(...calls.map(({ deliveryOrder }) => deliveryOrder || Infinity))
 }
 
-function hasFailed({ stage, outcome }: CallRow): boolean {
+export function pathOf({ position }: CallRow): string {
+  return position.slice(0, position.lastIndexOf('/') + 1)
+}
+
+export function hasFailed({ stage, outcome }: CallRow): boolean {
   return stage !== STAGE.begun && outcome !== 'done'
 }
 
-function isGroup({ kind }: CallRow): boolean {
+export function isGroup({ kind }: CallRow): boolean {
   return kind === 'all' || kind === 'race'
+}
+
+/** True if the call is in a branch that one of these groups has closed. */
+export function isLoser({ step }: CallRow, decided: readonly CallRow[]): boolean {
+  return decided.some((group) => step.startsWith(`${group.step}/`) && !isInDecidingBranch(step, group))
 }
 
 function isInDecidingBranch(step: string, group: CallRow): boolean {

@@ -75,6 +75,8 @@ export type CallKind =
   | 'compensate'
   /** The decision of the saga to confirm its try-confirm-cancel calls. */
   | 'confirm'
+  /** In a fork: the order in which the original received its outcomes. See fork-plan.ts. */
+  | 'order'
 
 /** The stages of a call. A call never returns to a lower stage. */
 export const STAGE = {
@@ -254,4 +256,39 @@ export function childOfCall(
   { caller, step }: Pick<CallRow, 'caller' | 'step'>,
 ): Pick<SagaRow, 'id' | 'incarnation'> {
   return childOf(parseIdentity(caller ?? '') ?? parent, step)
+}
+
+/** Builds a row that belongs to no call of the code. */
+export function markerRow(
+  kind: 'compensate' | 'confirm' | 'order',
+  result: string | null,
+  beginOrder: number,
+  nowMs: number,
+): CallRow {
+  return {
+    position: `#${kind}`,
+    beginOrder,
+    deliveryOrder: 0,
+    madeAfter: 0,
+    stage: STAGE.settled,
+    kind,
+    step: '',
+    inputHash: null,
+    idsDrawn: 0,
+    outcome: 'done',
+    result,
+    error: null,
+    attempts: 0,
+    failures: 0,
+    dueAtMs: null,
+    beganAtMs: nowMs,
+    settledAtMs: nowMs,
+    finishedAtMs: null,
+    caller: null,
+  }
+}
+
+/** Returns the positions in the row of kind `order`. Empty if the journal has no such row. */
+export function originalOrder(calls: readonly CallRow[]): string[] {
+  return JSON.parse(calls.find(({ kind }) => kind === 'order')?.result ?? '[]')
 }
