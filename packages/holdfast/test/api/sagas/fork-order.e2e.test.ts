@@ -60,6 +60,39 @@ describe.each(storeKinds)('the path of a continued saga on %s', (kind) => {
   const limited: Code = async (s, step) =>
     s.step(await Promise.race([step('a'), s.sleep('limit', HOUR).then(() => 'late')]), () => {})
 
+  it.each(['limit', 'check'])(
+    'does not hold back the %s behind a step that hangs in the fork',
+    async (rival) => {
+      const { hf, effects } = await freshShop(kind)
+      let down = ['ship']
+      const saga = hf.saga('order', async (s) => {
+        const step = (name: string, maxAttempts = 1) =>
+          s.step(name, () => (down.includes(name) ? Promise.reject(new Error('down')) : name), {
+            retry: { ...hourly, maxAttempts },
+            compensate() {},
+          })
+        await Promise.race([step('quote', 99), rival === 'limit' ? s.sleep(rival, HOUR) : step(rival)])
+        await s.transaction('pay', (tx) => record(tx, 'pay'))
+        await step('ship')
+      })
+      const [worker, admin] = [hf.worker([saga]), createAdmin(hf)]
+      await saga.start(hf, undefined, { id: 'a' })
+      await worker.drain()
+      down = ['quote', 'check']
+      await admin.run(
+        { action: 'sagas.fork', filter: { ids: ['a'] }, from: 'ship', newId: 'b' },
+        { actor: 'ada' },
+      )
+      await advance(worker, 2 * HOUR)
+      expect(await admin.saga('b')).toMatchObject({ state: 'failed', why: expect.stringContaining(rival) })
+      down = []
+      await admin.run({ action: 'sagas.retry', filter: { ids: ['b'] } }, { actor: 'ada' })
+      await worker.drain()
+      expect(await saga.get('b').state()).toBe('completed')
+      expect(await effects()).toEqual(['pay'])
+    },
+  )
+
   // Each round has the steps that are down, and what the operator does then: a retry, or a fork from a step.
   it.each<[string, Code, ...[down: string, action: string][]]>([
     ['a caught failure', fallBack, ['card ship', 'ship']],

@@ -145,7 +145,7 @@ export class BranchPosition {
           const atMs = WAITS.has(row.kind) ? run.timeline.nowMs : (row.settledAtMs ?? 0)
           const offer = (): void =>
             run.timeline.add({ atMs, rank: -1, signal }, () =>
-              this.#wouldOvertake(row) ? this.#held.push(offer) : deliver(),
+              this.#wouldOvertake(row) ? this.#hold(row, offer) : deliver(),
             )
           offer()
         }
@@ -160,13 +160,22 @@ export class BranchPosition {
   }
 
   /** True if a fork must deliver another outcome first, so that the kept calls ahead get their positions. */
-  #wouldOvertake({ position, deliveryOrder }: CallRow): boolean {
+  #wouldOvertake({ position, deliveryOrder, caller, outcome }: CallRow): boolean {
     const ranks = this.run.calls.originalRanks
     if (ranks.size === 0 || deliveryOrder > 0) return false
+    if (caller === null && outcome !== 'done') return false // a new failure leaves the original's path anyway
     const rankOf = (at: string): number => ranks.get(at) ?? Infinity
     return (
       [...this.#undelivered.keys()].some((other) => rankOf(other) < rankOf(position)) && this.#hasRowsAhead()
     )
+  }
+
+  /** A sleep that the original did not finish may be a time limit, so the fork fails instead of waiting. */
+  #hold({ kind, step, position }: CallRow, offer: () => void): void {
+    this.#held.push(offer)
+    if (kind !== 'sleep' || this.run.calls.originalRanks.has(position)) return
+    const reason = `"${step}" ended in the fork before a call that ended first in the original`
+    this.run.cancellation.fail(new HoldfastError('SAGA_STATE', { reason }))
   }
 
   #noteDelivery(position: string, isRecorded: boolean): void {
