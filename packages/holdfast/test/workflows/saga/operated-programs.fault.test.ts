@@ -88,7 +88,7 @@ async function operate(
     history.push(`${state} while ${down.get(id)} is down: ${await journalOf(own, id)}`)
     const about = `seed ${program.seed}\n${history.join('\n')}\n${reason?.slice(0, 300)}\n`
     expect(await problemsOf(program, world, state, warnings.join()), about).toEqual([])
-    // The code never changes, so a saga that waits for other code would wait for ever.
+    // The code never changes, so a saga that waits for other code would wait forever.
     expect(['completed', 'failed', 'cancelled', 'stuck'], about).toContain(state)
     if (state === 'failed')
       expect(reason, about).toMatch(/SAGA_STEP_FAILED|the program throws|another path|Fork/)
