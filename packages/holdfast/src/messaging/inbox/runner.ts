@@ -41,6 +41,7 @@ export class HandlerRunner {
   /** Fails with the first of a series of failed attempts, and recovers with the next success. */
   readonly #handling: Activity
   #failedLast: MessageSource | undefined
+  #recoveries = 0
 
   constructor(life: Life, store: Store, options: ResolvedConsumer, totals: HandlerTotals) {
     this.#life = life
@@ -65,6 +66,7 @@ export class HandlerRunner {
   }
 
   async run(source: MessageSource, work: Work): Promise<Disposition> {
+    work.recoveriesBefore = this.#recoveries
     if (work.retried !== undefined) return this.#runRetried(source, work, work.retried)
     if (work.abandoned !== undefined) return this.#storeDeadLetter(source, work, work.abandoned)
     const evidence: Evidence = { hasBegun: false }
@@ -107,7 +109,9 @@ export class HandlerRunner {
   #count(works: readonly Work[], handled: number): void {
     this.#totals.handled += handled
     this.#totals.duplicates += works.length - handled
-    if (this.isFailing) this.#handling.succeeded()
+    if (!this.isFailing) return
+    this.#recoveries += 1
+    this.#handling.succeeded()
   }
 
   /**
@@ -205,10 +209,15 @@ export class HandlerRunner {
     return { kind: 'wait', waitMs: this.#life.pauseMs(work.storeFailures, retry) }
   }
 
-  /** A series of failures makes the consumer `waiting`, and only its first failure is a warning. */
+  /**
+   * A series of failures makes the consumer `waiting`, and only its first failure is a warning. Attempts overlap,
+   * so a failure can arrive after the success that has ended its series. It does not start a new one.
+   */
   #report(source: MessageSource, work: Work, error: unknown): void {
-    this.#failedLast = source
-    if (this.isFailing) this.#life.log.debug('another attempt failed', { ...logFieldsOf(work), error })
+    const isOutdated = work.recoveriesBefore < this.#recoveries
+    if (!isOutdated) this.#failedLast = source
+    if (this.isFailing || isOutdated)
+      this.#life.log.debug('another attempt failed', { ...logFieldsOf(work), error })
     else this.#handling.failed(error, logFieldsOf(work))
   }
 

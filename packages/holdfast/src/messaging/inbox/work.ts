@@ -21,6 +21,8 @@ export interface Work {
   storeFailures: number
   /** Consecutive attempts that lost their connection although the store was working. */
   losses: number
+  /** How often the consumer had recovered from failures when the current attempt began. */
+  recoveriesBefore: number
   /** True if the current attempt is already recorded in `inbox_attempt`, or does not need to be recorded. */
   counted: boolean
   /** True if the message has a row in `inbox_attempt`, which must be deleted when the message is finished. */
@@ -56,6 +58,7 @@ export function newWork(given: Pick<Work, 'message' | 'delivery' | 'redelivered'
     error: null,
     storeFailures: 0,
     losses: 0,
+    recoveriesBefore: 0,
     counted: false,
     hasRow: false,
     alone: false,

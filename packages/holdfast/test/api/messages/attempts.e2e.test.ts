@@ -111,6 +111,36 @@ it('does not count a failure after another process has taken the message over', 
   expect([await shop.effects(), await deadLetters(shop)]).toEqual([['next'], []])
 })
 
+it('does not report an outage again for an attempt that began before its end', async () => {
+  const { lines, log } = warnings()
+  const shop = await freshShop('postgres', { log })
+  const [begun, resumed] = [deferred<void>(), deferred<void>()]
+  const placed = async (_tx: OwnTransaction, { id }: { id: string }) => {
+    if (id === 'slow') {
+      begun.resolve()
+      await resumed.promise
+    }
+    if (id !== 'good') throw new Error('503')
+  }
+  const retry = { initialDelayMs: 3_600_000, maxDelayMs: 3_600_000 }
+  const worker = shop.hf.worker([shop.orders.consumer('search', { placed }, { retry })])
+  await worker.start()
+  await place(shop, 'first')
+  await until(() => worker.health().state === 'waiting')
+  await place(shop, 'slow')
+  await begun.promise
+  await place(shop, 'good')
+  await until(() => worker.health().state === 'working')
+  resumed.resolve()
+  await worker.drain()
+  const line = 'could not handle messages; retrying'
+  expect([lines, worker.health().state]).toEqual([[line], 'working'])
+
+  await place(shop, 'next outage')
+  await worker.drain()
+  expect([lines, worker.health().state]).toEqual([[line, line], 'waiting'])
+})
+
 describe.each(storeKinds)('on %s', (kind) => {
   it('does not count the attempts that deploys interrupt', async () => {
     const shop = await freshShop(kind)
