@@ -88,7 +88,8 @@ it('a saga that crashes every worker becomes stuck, and the other sagas complete
   for (const id of ids) await trip.start(hf, {}, { id })
   let deaths = 0
   for (;;) {
-    const child = world.launch({ ttlMs: 1_000 })
+    // A lost lease counts as a crash. So the leases outlast any pause, and the test ends them after each death.
+    const child = world.launch({ ttlMs: 60_000 })
     const stuck = until(async () => (await poison.state()) === 'stuck', { intervalMs: 20 })
     const end = await Promise.race([child.exited, stuck.then(() => undefined)])
     stuck.catch(() => {})
@@ -96,10 +97,9 @@ it('a saga that crashes every worker becomes stuck, and the other sagas complete
     expect(end.signal).toBe('SIGKILL')
     deaths += 1
     expect(deaths).toBeLessThan(10)
+    await world.expireLeases()
   }
-  // On a loaded machine, a worker may also lose its lease.
-  expect(deaths).toBeGreaterThan(2)
-  expect(deaths).toBeLessThanOrEqual(6)
+  expect(deaths).toBe(6)
   expect((await admin.saga('poison'))?.why).toMatch(/died, or lost its lease, 6 times in a row/)
   for (const id of ids) expect(await trip.get(id).result()).toBe('arrived')
   expect(await world.effectsOf('poison')).toEqual([['own'], []])
