@@ -3,12 +3,11 @@
 import { type AnyHoldfast, INTERNALS, WORK, type WorkDefinition } from '../../api/internals.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { parseHttpAddress } from '../../core/text/secrets.ts'
-import { anySignal } from '../../core/time/abort.ts'
 import { parseJsonOr } from '../../core/validation/json.ts'
 import { defaultsOf } from '../../core/validation/option-schemas.ts'
-import { readBody } from '../../core/validation/read-body.ts'
 import { ConsumerOptions } from '../../messaging/inbox/consumer-options.ts'
 import type { ReceivedMessage } from '../../messaging/inbox/received-message.ts'
+import { type NoAnswerError, postJson } from '../../primitives/http/post-json.ts'
 import { holdfastEvent } from '../../primitives/thrift/idl.ts'
 import { UNAVAILABLE_STATUSES, unanswered } from '../../workflows/participant/http/call-step.ts'
 import { sendThriftCall } from '../../workflows/participant/thrift/send.ts'
@@ -69,21 +68,20 @@ async function post(
   { id, topic, key, headers, payload }: ReceivedMessage,
   signal: AbortSignal,
 ): Promise<void> {
-  const { url, shown, headers: login } = parseHttpAddress(urlOf('events'))
-  const response = await fetch(url, {
-    method: 'POST',
-    headers: { ...login, ...access.headers, 'content-type': 'application/json' },
+  const address = parseHttpAddress(urlOf('events'))
+  const response = await postJson(address, {
+    headers: access.headers,
     body: `${JSON.stringify({ id, topic, key, headers }).slice(0, -1)},"payload":${payload}}`,
-    redirect: 'manual',
-    signal: anySignal(signal, AbortSignal.timeout(timeoutMs)) as AbortSignal,
-  }).catch((cause: unknown) => {
-    throw unanswered('event', shown, cause)
+    timeoutMs,
+    maxAnswerBytes: 16_384,
+    signal,
+  }).catch((error: NoAnswerError) => {
+    throw unanswered('event', error)
   })
-  const body = await readBody(response, 16_384).catch(() => undefined)
-  if (response.ok) return
-  const answer = parseJsonOr(Buffer.from(body ?? []).toString(), undefined)
+  if (response.status < 300) return
+  const answer = parseJsonOr(response.text, undefined)
   const { code, message } = (answer as { error?: { code?: unknown; message?: unknown } })?.error ?? {}
-  const reason = `${shown} answered ${response.status}${typeof message === 'string' ? `: ${message}` : ''}`
+  const reason = `${address.shown} answered ${response.status}${typeof message === 'string' ? `: ${message}` : ''}`
   if (response.status === 400 && code === 'MESSAGE_INVALID') throw new HoldfastError(code, { reason })
   throw new DeliveryError(reason, UNAVAILABLE_STATUSES.includes(response.status))
 }

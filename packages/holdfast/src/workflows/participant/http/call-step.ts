@@ -1,7 +1,7 @@
 import * as v from 'valibot'
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import { parseHttpAddress } from '../../../core/text/secrets.ts'
-import { anySignal, throwIfAborted } from '../../../core/time/abort.ts'
+import { throwIfAborted } from '../../../core/time/abort.ts'
 import { systemClock } from '../../../core/time/clock.ts'
 import { checkArguments, isObject, isUrl } from '../../../core/validation/arguments.ts'
 import { reviveResult } from '../../../core/validation/codec.ts'
@@ -12,8 +12,8 @@ import {
   resolveOptions,
   valueThat,
 } from '../../../core/validation/option-schemas.ts'
-import { readBody } from '../../../core/validation/read-body.ts'
 import { checkSchema, type StandardSchemaV1 } from '../../../core/validation/standard-schema.ts'
+import { type HttpAnswer, type NoAnswerError, postJson } from '../../../primitives/http/post-json.ts'
 import { remoteCallEntries } from '../call-options.ts'
 import { isOutOfOrderCode, type RefusalDetails } from '../errors.ts'
 import type { StepOutcome } from '../participant.ts'
@@ -67,33 +67,23 @@ export async function callStep<Result = unknown>(
 ): Promise<StepOutcome<Result>> {
   checkArguments('callStep', isUrl('url', url), isObject('options', options))
   const call = resolveOptions('callStep', Options, options)
-  const { input, signal, timeoutMs, headers, maxPayloadBytes, fetch: send = globalThis.fetch } = call
+  const { input, signal, timeoutMs, headers, maxPayloadBytes, fetch } = call
   const { schema } = options
   const address = parseHttpAddress(url)
   const subject = describeStepCall(call)
   const body = encodeJson(`input of ${subject}`, input, 100_000_000)
   throwIfAborted(signal)
-  let response: Response
-  let text: string
-  try {
-    response = await send(address.url, {
-      method: 'POST',
-      headers: {
-        ...address.headers,
-        ...headers,
-        ...stepHeaders(call),
-        'content-type': 'application/json',
-        accept: 'application/json',
-      },
-      body,
-      redirect: 'error',
-      signal: anySignal(signal, AbortSignal.timeout(timeoutMs)) as AbortSignal,
-    })
-    text = await readText(response, maxPayloadBytes)
-  } catch (cause) {
-    throw unanswered(subject, address.shown, cause)
-  }
-  const parsed = parseJsonOr(text, undefined)
+  const response = await postJson(address, {
+    body,
+    headers: { ...headers, ...stepHeaders(call) },
+    timeoutMs,
+    maxAnswerBytes: maxPayloadBytes,
+    signal,
+    fetch,
+  }).catch((error: NoAnswerError) => {
+    throw unanswered(subject, error)
+  })
+  const parsed = parseJsonOr(response.text, undefined)
   if (response.status !== 200)
     throw errorOf(subject, address.shown, call, response, parsed as Partial<StepErrorBody> | undefined)
   if (typeof parsed !== 'object' || parsed === null || !('result' in parsed))
@@ -116,39 +106,18 @@ export async function callStep<Result = unknown>(
   }
 }
 
-/** Error codes that occur if a connection cannot be established. */
-const NOT_CONNECTED: ReadonlySet<unknown> = new Set([
-  'ECONNREFUSED',
-  'ENOTFOUND',
-  'EAI_AGAIN',
-  'EHOSTUNREACH',
-  'ENETUNREACH',
-  'UND_ERR_CONNECT_TIMEOUT',
-])
-
 /** Responses that mean "retry later". */
 export const UNAVAILABLE_STATUSES: readonly number[] = [429, 502, 503, 504]
 
-/** Returns the error for a failed `fetch`. */
-export function unanswered(subject: string, shown: string, cause: unknown): Error {
-  // `fetch` puts the network error in `cause`. If the host has several addresses, that error is an
-  // AggregateError without a message.
-  const reason = ((cause as Error).cause ?? cause) as Error & { code?: unknown; syscall?: unknown }
-  const isUnavailable = NOT_CONNECTED.has(reason.code)
-  const text = reason.message || String(reason.code ?? reason.name)
-  // These error codes can also occur after the request was sent, while reading or writing the socket.
-  const isUnsent = isUnavailable && reason.syscall !== 'read' && reason.syscall !== 'write'
+export function unanswered(
+  subject: string,
+  { message, isUnavailable, isUnsent, cause }: NoAnswerError,
+): Error {
   return new HoldfastError(
     'STEP_UNANSWERED',
-    { subject: subject, reason: `no answer from ${shown}: ${text}`, isUnavailable },
+    { subject, reason: message, isUnavailable },
     { cause, outcome: isUnsent ? 'not-applied' : 'unknown' },
   )
-}
-
-async function readText(response: Response, maxPayloadBytes: number): Promise<string> {
-  const body = await readBody(response, maxPayloadBytes)
-  if (body === undefined) throw new Error(`the response has more than ${maxPayloadBytes} bytes`)
-  return Buffer.from(body).toString('utf8')
 }
 
 /** Converts a response to an error. Ignores the body's error code if it does not match the HTTP status. */
@@ -156,7 +125,7 @@ function errorOf(
   subject: string,
   shown: string,
   call: StepCall,
-  response: Response,
+  response: HttpAnswer,
   body: Partial<StepErrorBody> | undefined,
 ): Error {
   const { status } = response

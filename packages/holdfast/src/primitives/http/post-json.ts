@@ -1,0 +1,95 @@
+/**
+ * The HTTP client for steps, events and replicas. It does not trust the other side:
+ *
+ * - It follows no redirect, which would send the body and the credentials to another address.
+ * - It stops reading at a size limit, which applies after decompression.
+ * - One time limit covers connecting, sending and reading.
+ * - Its errors contain no header value, login or query.
+ */
+import type { HttpAddress } from '../../core/text/secrets.ts'
+import { anySignal } from '../../core/time/abort.ts'
+import { readBody } from '../../core/validation/read-body.ts'
+
+interface PostOptions {
+  /** JSON text. */
+  readonly body: string
+  readonly headers?: Readonly<Record<string, string>> | undefined
+  readonly timeoutMs: number
+  readonly maxAnswerBytes: number
+  readonly signal?: AbortSignal | undefined
+  readonly fetch?: typeof fetch | undefined
+}
+
+export interface HttpAnswer {
+  /** Any status, also that of a redirect. */
+  readonly status: number
+  readonly headers: Headers
+  /** Empty if the status reports a failure and the body exceeds the limit, as a proxy's error page may. */
+  readonly text: string
+}
+
+/**
+ * Sends one POST request and reads the answer. The caller checks the status and the text.
+ * @throws NoAnswerError if no complete answer arrives within the limits, or if `signal` aborts
+ */
+export async function postJson(address: HttpAddress, options: PostOptions): Promise<HttpAnswer> {
+  const { body, timeoutMs, maxAnswerBytes, signal, fetch: send = globalThis.fetch } = options
+  try {
+    const response = await send(address.url, {
+      method: 'POST',
+      headers: mergeHeaders(address.headers, options.headers ?? {}, JSON_HEADERS),
+      body,
+      redirect: 'manual',
+      signal: anySignal(signal, AbortSignal.timeout(timeoutMs)) as AbortSignal,
+    })
+    const bytes = await readBody(response, maxAnswerBytes)
+    if (bytes === undefined && response.ok)
+      throw new Error(`the response has more than ${maxAnswerBytes} bytes`)
+    return { status: response.status, headers: response.headers, text: new TextDecoder().decode(bytes) }
+  } catch (cause) {
+    throw new NoAnswerError(address, cause)
+  }
+}
+
+export class NoAnswerError extends Error {
+  /** True if the server could not be reached. */
+  readonly isUnavailable: boolean
+  /** True if the server has certainly not received the request. */
+  readonly isUnsent: boolean
+
+  constructor({ shown }: HttpAddress, cause: unknown) {
+    // `fetch` puts the network error in `cause`. If the host has several addresses, that error is an
+    // AggregateError without a message.
+    const reason: NodeJS.ErrnoException = Object((cause as Error | undefined)?.cause ?? cause)
+    super(`no answer from ${shown}: ${reason.message || reason.code || reason.name || 'aborted'}`, { cause })
+    this.isUnavailable = NOT_CONNECTED.has(reason.code)
+    // These error codes can also occur after the request was sent, while reading or writing the socket.
+    this.isUnsent = this.isUnavailable && reason.syscall !== 'read' && reason.syscall !== 'write'
+  }
+}
+
+const JSON_HEADERS = { 'content-type': 'application/json', accept: 'application/json' }
+
+/** Error codes that occur if a connection cannot be established. */
+const NOT_CONNECTED: ReadonlySet<unknown> = new Set([
+  'ECONNREFUSED',
+  'ENOTFOUND',
+  'EAI_AGAIN',
+  'EHOSTUNREACH',
+  'ENETUNREACH',
+  'UND_ERR_CONNECT_TIMEOUT',
+])
+
+/** A later header replaces an earlier header of the same name, in any spelling. */
+function mergeHeaders(...groups: Readonly<Record<string, string>>[]): Record<string, string> {
+  const merged = new Headers()
+  for (const [name, value] of groups.flatMap((group) => Object.entries(group))) {
+    try {
+      merged.set(name, value)
+    } catch {
+      // The original error quotes the value, which may be a token.
+      throw new Error(`the header ${JSON.stringify(name)} has a character that HTTP does not allow`)
+    }
+  }
+  return Object.fromEntries(merged)
+}
