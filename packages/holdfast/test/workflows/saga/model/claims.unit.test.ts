@@ -1,0 +1,28 @@
+import { describe, expect, it } from 'vitest'
+import { type ClaimFaults, type ClaimRules, claimModel } from './claims.ts'
+import { explore } from './explore.ts'
+
+const PROTOCOL: ClaimRules = { checksLease: true, checksHolder: true, checksEpoch: true, locksSaga: true }
+const STALE = 'a former holder changes the saga'
+
+const problemsOf = (rules: ClaimRules, faults: Partial<ClaimFaults>): string[] => [
+  ...explore(claimModel(rules, faults)).problems.keys(),
+]
+
+describe('a saga that moves between processes', () => {
+  it.each([
+    { pause: 1, duplicate: 1, drop: 1 },
+    { pause: 2, failover: 1 },
+  ])('accepts only the writes of its latest claim, with the faults %j', (faults) => {
+    expect(problemsOf(PROTOCOL, faults)).toEqual([])
+  })
+
+  it.each([
+    ['checksLease', { pause: 1 }, 'a start commits after it was reported as failed'],
+    ['checksEpoch', { duplicate: 1 }, STALE],
+    ['checksHolder', { failover: 1 }, STALE],
+    ['locksSaga', { drop: 1 }, STALE],
+  ])('needs the rule %s against %j', (rule, faults, problem) => {
+    expect(problemsOf({ ...PROTOCOL, [rule]: false }, faults)).toContain(problem)
+  })
+})
