@@ -11,6 +11,7 @@ const BENCHES: Readonly<Record<string, () => Promise<{ bench: Bench }>>> = {
   brokers: () => import('./brokers/bench.ts'),
   locks: () => import('./locks/bench.ts'),
   saga: () => import('./saga/bench.ts'),
+  jobs: () => import('./jobs/bench.ts'),
   'two-phase': () => import('./two-phase/bench.ts'),
   shards: () => import('./shards/bench.ts'),
   thrift: () => import('./thrift/bench.ts'),
@@ -22,7 +23,7 @@ const BENCHES: Readonly<Record<string, () => Promise<{ bench: Bench }>>> = {
 }
 
 /** The benchmarks of the performance page. */
-const PUBLISHED = ['messages', 'saga', 'locks', 'two-phase']
+const PUBLISHED = ['messages', 'saga', 'jobs', 'locks', 'two-phase']
 
 const USAGE = `Usage: npm run bench [-- NAME] [--json] [--rounds N] [--scale X] [--only METRIC]
 NAME is one of: ${Object.keys(BENCHES).join(', ')}
