@@ -20,8 +20,8 @@ export async function fill(pool: pg.Pool, rows: number): Promise<void> {
         select i, ${START_MS} + i, ${START_MS} + i, i % 16, 'topic-' || i % 4, 'm' || i, 'order-' || i, ${PAYLOAD} from generate_series(1, ${rows / 5}) as i;
       insert into holdfast.holdfast_outbox (name, partition_no, message_id, topic, message_key, payload)
         select 'backlog', i % 16, 'm' || i, 'topic-0', 'order-' || i, ${PAYLOAD} from generate_series(1, ${rows}) as i;
-      insert into holdfast.holdfast_saga (id, incarnation, name, partition_name, state, begun, started_at_ms, ended_at_ms, held_epoch, input, reason)
-        select 'order-' || i, i, 'saga-' || i % 3, 'saga-' || i % 3 || '/' || i % 16,
+      insert into holdfast.holdfast_saga (id, incarnation, name, state, begun, started_at_ms, ended_at_ms, held_epoch, input, reason)
+        select 'order-' || i, i, 'saga-' || i % 3,
           case when i <= 20 then 'stuck' when i % 2 = 0 then 'completed' else 'running' end, 1, ${START_MS} + i,
           case when i > 20 and i % 2 = 0 then ${START_MS} + i end, case when i % 200 = 101 then 1 end, ${PAYLOAD},
           case when i <= 20 then '{"group":"3fa2c19b70","headline":"declined","message":"declined"}' when i % 10 = 1 then 'retry of do "charge"' when i % 2 = 1 then 'signal "paid"' end

@@ -33,6 +33,7 @@ export const APPLICATION_TABLES = `
   create table effect (subject text, step text, phase text, began timestamptz default now(), at timestamptz default clock_timestamp());
   create table stock (customer text primary key)`
 
+export const ENCODER_SLOTS = 2
 export const MAX_ATTEMPTS = 3
 const retry = { maxAttempts: MAX_ATTEMPTS, initialDelayMs: 20, maxDelayMs: 300 }
 const patient = { maxAttempts: 1_000, initialDelayMs: 200, maxDelayMs: 1_500 }
@@ -283,6 +284,11 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
   const worker = hf.worker(work[service], {
     ttlMs: 6_000,
   })
+  // Every process of both services also runs long jobs, on a few slots.
+  const encode = hf.saga('encode', (s) =>
+    s.step('run', ({ signal }) => call({ subject: s.sagaId, step: 'encode', fails: 'never' }, signal)),
+  )
+  const encoder = hf.worker([encode], { ttlMs: 6_000, sagas: { concurrency: ENCODER_SLOTS } })
 
   /** Serves a customer's request. `beforeCommit` runs only if the request is not a repetition. */
   const place = (order: Order, beforeCommit?: (tx: Tx) => unknown) =>
@@ -294,5 +300,5 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
       await beforeCommit?.(tx)
       return id
     })
-  return { hf, worker, sagas, participant, place, close: () => hf.close().then(() => pool.end()) }
+  return { hf, worker, encoder, encode, sagas, participant, place, close: () => hf.close().then(() => pool.end()) }
 }

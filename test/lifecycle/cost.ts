@@ -88,10 +88,11 @@ export async function checkCostUnderSnapshot(production: Production): Promise<vo
     await database.query('vacuum analyze')
     await sleep(SETTLE_MS)
     // The rare full reads pass the dead rows on purpose, and belong to no request.
-    const cost = [...(await costOf(production, () => serve(10))).values()].filter(
-      ({ calls }) => calls >= ROUNDS,
+    // Claims of sagas pass them too: see docs/design/0052-flat-cost.md.
+    const cost = [...(await costOf(production, () => serve(10)))].filter(
+      ([query, { calls }]) => calls >= ROUNDS && !query.includes('poll_at_ms'),
     )
-    return cost.reduce((sum, { pages }) => sum + pages, 0)
+    return cost.reduce((sum, [, { pages }]) => sum + pages, 0)
   }
   // The statements change once the worker has noticed the snapshot, so only their sum can be compared.
   const [first, last] = [await pagesAfter(10), await pagesAfter(ROWS)]

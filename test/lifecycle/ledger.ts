@@ -37,6 +37,7 @@ export type Invariant =
   | 'an accepted action takes effect'
   | 'events of a key stay in order'
   | 'work ends without an operator'
+  | 'no due saga waits beside a free slot'
   | 'a schedule runs only its ticks'
   | 'runs of a schedule do not overlap'
   | 'nothing is deleted early'

@@ -12,7 +12,7 @@ import { checkCostUnderSnapshot, compareCost, measureCost } from './cost.ts'
 import { placeOrder, sendSignals, serveCustomers } from './customers.ts'
 import { type Dice, diceOf } from './dice.ts'
 import { had, isActive, type Violation } from './ledger.ts'
-import { checkCleanup, checkRetention, checkStatus, checkTableSizes, observeSagas } from './observe.ts'
+import { checkCleanup, checkRetention, checkSlots, checkStatus, checkTableSizes, observeSagas } from './observe.ts'
 import { act, actOnSagas, operate } from './operator.ts'
 import { DAY_MS, HOUR_MS, makeOrder, type Plan, type TimelineEvent } from './plan.ts'
 import { allPages, Production } from './production.ts'
@@ -55,6 +55,7 @@ class Year {
       const dice = diceOf(seed)
       await this.#happen(event, dice, () => serveCustomers(production, event.number, diceOf(seed + 1)))
       await sendSignals(production, () => dice.chance(0.25))
+      if (event.number % 4 === 3) await checkSlots(production)
     }
     await this.#calmDown()
     if (ledger.violations.length === 0) await this.#clearFailures()

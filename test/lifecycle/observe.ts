@@ -1,8 +1,10 @@
 /** The checks that must look at the running system, because a later cleanup deletes their evidence. */
+import { until } from '../support/wait.ts'
+import { ENCODER_SLOTS } from './application.ts'
 import { isRemembered } from './customers.ts'
 import { had, isActive } from './ledger.ts'
 import { DAY_MS } from './plan.ts'
-import { allPages, type Production } from './production.ts'
+import { allPages, OPERATOR, type Production } from './production.ts'
 
 const days = (ms: number): string => `${(ms / DAY_MS).toFixed(1)} days`
 
@@ -29,6 +31,20 @@ export async function observeSagas({ admin, ledger, application }: Production): 
     if (ageMs < application.retentionMs.shop && !had(record, 'sagas.purge'))
       ledger.report('nothing is deleted early', record.order.id, `its saga is gone after ${days(ageMs)}`)
   }
+}
+
+/** Starts one long job for each slot of each process. All must run at once. */
+export async function checkSlots({ admin, ledger, otherServices, shop, workers }: Production): Promise<void> {
+  const slots = workers.length * ENCODER_SLOTS
+  const running = new Set<string>()
+  await admin.run({ action: 'workers.resume', filter: { ids: ['saga/encode'] } }, OPERATOR)
+  otherServices.encoding = running
+  const jobs = await Promise.all(Array.from({ length: slots }, () => shop.encode.start(shop.hf, undefined)))
+  await until(() => running.size === slots, { deadlineMs: 45_000 }).catch(() =>
+    ledger.report('no due saga waits beside a free slot', 'encode', `${running.size} of ${slots} jobs run`),
+  )
+  otherServices.encoding = undefined
+  await Promise.all(jobs.map((job) => job.result({ signal: AbortSignal.timeout(60_000) })))
 }
 
 export async function checkRetention(production: Production): Promise<void> {
@@ -64,7 +80,7 @@ export async function checkCleanup(production: Production): Promise<void> {
     ledger.report('expired rows are deleted', last.order.id, 'its expired key is still stored after a drain')
 }
 
-/** The leases have a row for each partition of each definition. */
+/** The leases have a row for each partition of each consumer. */
 const MAX_ROWS = { holdfast_lease: 300, other: 40 }
 
 /** Call it after all work has ended, and the longest retention has passed. */

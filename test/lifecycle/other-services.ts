@@ -23,6 +23,8 @@ export class OtherServices {
   condition: Condition = 'healthy'
   /** Undefined while the web process is down. */
   participant: ((request: Request) => Promise<Response>) | undefined
+  /** While it is set, it collects the jobs that encode, and keeps them running. */
+  encoding: Set<string> | undefined
   readonly #ledger: Ledger
   readonly #seen = new Set<string>()
   readonly #server = createServer(toNodeHandler((request) => this.#serve(request)))
@@ -54,6 +56,12 @@ export class OtherServices {
   }
 
   async #answer(call: Call, request: Request): Promise<Response> {
+    if (call.step === 'encode') {
+      const { encoding } = this
+      encoding?.add(call.subject)
+      while (encoding && this.encoding === encoding) await sleep(20)
+      return new Response()
+    }
     const { condition, participant } = this
     const fails = request.headers.get('holdfast-phase') === 'compensate' ? 'never' : call.fails
     if (condition === 'outage' || participant === undefined) return new Response('down', { status: 503 })

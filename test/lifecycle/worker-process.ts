@@ -7,15 +7,15 @@ export type WorkerCommand = keyof typeof commands
 process.setSourceMapsEnabled(false) // mapping the stack of each expected error is slow
 const print = (message: string, fields?: Record<string, unknown>) =>
   console.error(message, (fields?.err as Error | undefined)?.message ?? '')
-const { worker } = openService(JSON.parse(process.argv[2] as string), {
+const { worker, encoder } = openService(JSON.parse(process.argv[2] as string), {
   debug() {},
   info() {},
   warn: print,
   error: print,
 })
 const commands = {
-  start: () => worker.start(),
-  stop: () => worker.stop({ drainTimeoutMs: 200 }),
+  start: () => Promise.all([worker.start(), encoder.start()]),
+  stop: () => Promise.all([worker, encoder].map((one) => one.stop({ drainTimeoutMs: 200 }))),
   drain: () => worker.drain({ timeoutMs: 1_500 }),
 }
 for await (const line of createInterface({ input: process.stdin })) {

@@ -498,7 +498,6 @@ CREATE TABLE holdfast.holdfast_saga (
     priority integer DEFAULT 0 NOT NULL,
     id text NOT NULL,
     name text NOT NULL,
-    partition_name text NOT NULL,
     parent_id text,
     saga_key text,
     flow_key text,
@@ -516,9 +515,11 @@ CREATE TABLE holdfast.holdfast_saga (
     interruptions integer DEFAULT 0 NOT NULL,
     interrupted_step text,
     mismatched_at_ms bigint,
+    mismatched_by text,
     due_at_ms bigint,
+    epoch bigint DEFAULT 0 NOT NULL,
+    holder text,
     held_epoch bigint,
-    held_at_ms bigint,
     ended_at_ms bigint,
     state text NOT NULL,
     output text,
@@ -579,6 +580,10 @@ CREATE TABLE holdfast.holdfast_saga_flow (
     window_at_ms bigint NOT NULL,
     window_ms bigint NOT NULL,
     used integer NOT NULL
+);
+CREATE TABLE holdfast.holdfast_saga_runner (
+    name text NOT NULL,
+    owner text NOT NULL
 );
 CREATE TABLE holdfast.holdfast_saga_schedule (
     name text NOT NULL,
@@ -646,275 +651,201 @@ INSERT INTO holdfast.holdfast_consumer VALUES
 	('tickets', 'kitchen', 'kitchen', 0, NULL),
 	('replies', 'sagas', 'sagas', 0, NULL);
 INSERT INTO holdfast.holdfast_dead_letter VALUES
-	('891dd6d6-a8a8-4d49-84b5-6f544ccedac9', 'inbox/billing', 7, 1, 0, 0, 1798357293030, 1798357291655, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+	('625ccefe-aff0-4cf8-987c-1ea8f14166d2', 'inbox/billing', 7, 1, 0, 0, 1798473726636, 1798473725984, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 INSERT INTO holdfast.holdfast_fence VALUES
-	('import', 1798357293465000, 'host:8621:8:7fd85985-26a9/1');
+	('import', 1798473726848000, 'host:11153:8:4c758e66-1553/1');
 INSERT INTO holdfast.holdfast_heartbeat VALUES
-	('78781144-1f54-4672-8772-28a9e73a72c9', 1, 1798357300882, 10000),
-	('795ae77e-1942-4b2b-8db6-0d0c53a39610', 4, 1798357302073, 10000),
-	('123145e8-f8bd-46cf-9ebd-7c5a7fba480d', 5, 1798357303617, 10000);
+	('da12df96-bfab-4a18-b0f1-75ef8066967e', 1, 1798473735243, 10000),
+	('a6a4b7d7-09d4-42f1-9494-23f5bcb213b0', 3, 1798473736152, 10000),
+	('de4882e2-7730-4c3d-8802-038522ca5fb6', 3, 1798473736913, 10000);
 INSERT INTO holdfast.holdfast_history VALUES
-	(461, 29972621, 0, 0, 0);
+	(962, 29974562, 0, 0, 0);
 INSERT INTO holdfast.holdfast_id_counter VALUES
 	('ids', 1, 4096);
 INSERT INTO holdfast.holdfast_idempotency_record VALUES
-	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798357291579, 315360000000),
-	('inbox/billing', 'handled', 'orders', 1, NULL, 1798357293011, 315360000000),
-	('inbox/billing', 'dead', 'orders', 1, NULL, 1798357293018, 315360000000),
-	('inbox/kitchen', 'asking~20xar3rh8h/cook:do', 'tickets', 1, NULL, 1798357293019, 604800000),
-	('participant/messages', 'asking~20xar3rh8h', '', 0, NULL, 1798357293029, 315360000000),
-	('participant/messages', 'asking~20xar3rh8h', 'cook/do', 0, NULL, 1798357293029, 315360000000),
-	('inbox/kitchen', 'cancelled~1fjbbqnzy7/cook:do', 'tickets', 1, NULL, 1798357293067, 604800000),
-	('participant/messages', 'cancelled~1fjbbqnzy7', '', 0, NULL, 1798357293072, 315360000000),
-	('participant/messages', 'cancelled~1fjbbqnzy7', 'cook/do', 0, NULL, 1798357293072, 315360000000);
+	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798473725961, 315360000000),
+	('inbox/billing', 'handled', 'orders', 1, NULL, 1798473726605, 315360000000),
+	('inbox/billing', 'dead', 'orders', 1, NULL, 1798473726627, 315360000000),
+	('inbox/kitchen', 'asking~qrt7urp2o/cook:do', 'tickets', 1, NULL, 1798473726658, 604800000),
+	('inbox/kitchen', 'cancelled~ozmcl6xjs/cook:do', 'tickets', 1, NULL, 1798473726660, 604800000),
+	('participant/messages', 'cancelled~ozmcl6xjs', '', 0, NULL, 1798473726664, 315360000000),
+	('participant/messages', 'cancelled~ozmcl6xjs', 'cook/do', 0, NULL, 1798473726664, 315360000000),
+	('participant/messages', 'asking~qrt7urp2o', '', 0, NULL, 1798473726667, 315360000000),
+	('participant/messages', 'asking~qrt7urp2o', 'cook/do', 0, NULL, 1798473726667, 315360000000);
 INSERT INTO holdfast.holdfast_inbox_parked VALUES
-	('inbox/billing', 'orders', 1, 'key parked', 1798357292450001, 2, 1798357291950, 1798426659722, '1798357291663', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
-	('inbox/billing', 'orders', 1, 'key parked', 1798357292450002, 1, 1798357291950, 1798357293060, '1798357291667', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
+	('inbox/billing', 'orders', 1, 'key parked', 1798473726325001, 2, 1798473726106, 1798548050066, '1798473725987', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
+	('inbox/billing', 'orders', 1, 'key parked', 1798473726325002, 1, 1798473726106, 1798473726683, '1798473725989', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
 INSERT INTO holdfast.holdfast_inbox_session VALUES
-	('inbox/kitchen/tickets', 0, 'host:8621:12:7fd85985-26a9'),
-	('inbox/kitchen/tickets', 7, 'host:8621:12:7fd85985-26a9'),
-	('inbox/kitchen/tickets', 6, 'host:8621:12:7fd85985-26a9'),
-	('inbox/kitchen/tickets', 1, 'host:8621:12:7fd85985-26a9'),
-	('inbox/kitchen/tickets', 3, 'host:8621:12:7fd85985-26a9'),
-	('inbox/kitchen/tickets', 4, 'host:8621:12:7fd85985-26a9'),
-	('inbox/kitchen/tickets', 2, 'host:8621:12:7fd85985-26a9'),
-	('inbox/kitchen/tickets', 5, 'host:8621:12:7fd85985-26a9'),
-	('inbox/billing/orders', 0, 'host:8621:11:7fd85985-26a9'),
-	('inbox/billing/orders', 1, 'host:8621:11:7fd85985-26a9'),
-	('inbox/billing/orders', 2, 'host:8621:11:7fd85985-26a9'),
-	('inbox/billing/orders', 3, 'host:8621:11:7fd85985-26a9'),
-	('inbox/billing/orders', 5, 'host:8621:11:7fd85985-26a9'),
-	('inbox/billing/orders', 4, 'host:8621:11:7fd85985-26a9'),
-	('inbox/billing/orders', 6, 'host:8621:11:7fd85985-26a9'),
-	('inbox/billing/orders', 7, 'host:8621:11:7fd85985-26a9'),
-	('inbox/sagas/replies', 0, 'host:8621:13:7fd85985-26a9'),
-	('inbox/sagas/replies', 4, 'host:8621:13:7fd85985-26a9'),
-	('inbox/sagas/replies', 3, 'host:8621:13:7fd85985-26a9'),
-	('inbox/sagas/replies', 6, 'host:8621:13:7fd85985-26a9'),
-	('inbox/sagas/replies', 1, 'host:8621:13:7fd85985-26a9'),
-	('inbox/sagas/replies', 2, 'host:8621:13:7fd85985-26a9'),
-	('inbox/sagas/replies', 5, 'host:8621:13:7fd85985-26a9'),
-	('inbox/sagas/replies', 7, 'host:8621:13:7fd85985-26a9');
+	('inbox/billing/orders', 0, 'host:11153:11:4c758e66-1553'),
+	('inbox/billing/orders', 6, 'host:11153:11:4c758e66-1553'),
+	('inbox/billing/orders', 2, 'host:11153:11:4c758e66-1553'),
+	('inbox/billing/orders', 1, 'host:11153:11:4c758e66-1553'),
+	('inbox/billing/orders', 3, 'host:11153:11:4c758e66-1553'),
+	('inbox/billing/orders', 4, 'host:11153:11:4c758e66-1553'),
+	('inbox/billing/orders', 5, 'host:11153:11:4c758e66-1553'),
+	('inbox/billing/orders', 7, 'host:11153:11:4c758e66-1553'),
+	('inbox/kitchen/tickets', 0, 'host:11153:12:4c758e66-1553'),
+	('inbox/kitchen/tickets', 1, 'host:11153:12:4c758e66-1553'),
+	('inbox/kitchen/tickets', 3, 'host:11153:12:4c758e66-1553'),
+	('inbox/kitchen/tickets', 2, 'host:11153:12:4c758e66-1553'),
+	('inbox/kitchen/tickets', 5, 'host:11153:12:4c758e66-1553'),
+	('inbox/kitchen/tickets', 6, 'host:11153:12:4c758e66-1553'),
+	('inbox/kitchen/tickets', 4, 'host:11153:12:4c758e66-1553'),
+	('inbox/kitchen/tickets', 7, 'host:11153:12:4c758e66-1553'),
+	('inbox/sagas/replies', 5, 'host:11153:13:4c758e66-1553'),
+	('inbox/sagas/replies', 0, 'host:11153:13:4c758e66-1553'),
+	('inbox/sagas/replies', 1, 'host:11153:13:4c758e66-1553'),
+	('inbox/sagas/replies', 2, 'host:11153:13:4c758e66-1553'),
+	('inbox/sagas/replies', 4, 'host:11153:13:4c758e66-1553'),
+	('inbox/sagas/replies', 3, 'host:11153:13:4c758e66-1553'),
+	('inbox/sagas/replies', 6, 'host:11153:13:4c758e66-1553'),
+	('inbox/sagas/replies', 7, 'host:11153:13:4c758e66-1553');
 INSERT INTO holdfast.holdfast_lease VALUES
-	('drained', 'inbox/mail/orders', 'drain', 1, 1798357291411, 600000, NULL),
-	('drained', 'outbox/default', 'drain', 1, 1798357291411, 600000, NULL),
-	('inbox/mail/orders', '0', 'host:8621:2:7fd85985-26a9', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '1', 'host:8621:2:7fd85985-26a9', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '2', 'host:8621:2:7fd85985-26a9', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '3', 'host:8621:2:7fd85985-26a9', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '4', 'host:8621:2:7fd85985-26a9', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '5', 'host:8621:2:7fd85985-26a9', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '6', 'host:8621:2:7fd85985-26a9', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '7', 'host:8621:2:7fd85985-26a9', 1, 0, 10000, NULL),
-	('saga/checkout/members', 'host:8621:9:7fd85985-26a9', 'host:8621:9:7fd85985-26a9', 1, 1798357303563, 10000, NULL),
-	('saga/child', 'child/0', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
-	('saga/child', 'child/1', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
-	('saga/child', 'child/10', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
-	('saga/child', 'child/11', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
-	('saga/child', 'child/12', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
-	('saga/child', 'child/13', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
-	('saga/child', 'child/14', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
-	('saga/child', 'child/15', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
-	('saga/child', 'child/16', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
-	('saga/child', 'child/17', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
-	('saga/child', 'child/18', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
-	('saga/child', 'child/19', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
-	('saga/child', 'child/2', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
-	('saga/child', 'child/3', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
-	('saga/child', 'child/4', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
-	('saga/child', 'child/5', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
-	('saga/child', 'child/6', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
-	('saga/child', 'child/7', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
-	('saga/child', 'child/8', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
-	('saga/child', 'child/9', 'host:8621:9:7fd85985-26a9', 2, 1798357303689, 10000, NULL),
-	('saga/report/members', 'host:8621:9:7fd85985-26a9', 'host:8621:9:7fd85985-26a9', 1, 1798357303581, 10000, NULL),
-	('inbox/sagas/replies', '0', 'host:8621:13:7fd85985-26a9', 2, 1798357303774, 10000, NULL),
-	('inbox/sagas/replies', '1', 'host:8621:13:7fd85985-26a9', 2, 1798357303775, 10000, NULL),
-	('inbox/sagas/replies', '2', 'host:8621:13:7fd85985-26a9', 2, 1798357303775, 10000, NULL),
-	('inbox/sagas/replies', '3', 'host:8621:13:7fd85985-26a9', 2, 1798357303775, 10000, NULL),
-	('inbox/sagas/replies', '4', 'host:8621:13:7fd85985-26a9', 2, 1798357303775, 10000, NULL),
-	('inbox/sagas/replies', '5', 'host:8621:13:7fd85985-26a9', 2, 1798357303775, 10000, NULL),
-	('inbox/sagas/replies', '6', 'host:8621:13:7fd85985-26a9', 2, 1798357303775, 10000, NULL),
-	('inbox/sagas/replies', '7', 'host:8621:13:7fd85985-26a9', 2, 1798357303775, 10000, NULL),
-	('saga/child/members', 'host:8621:9:7fd85985-26a9', 'host:8621:9:7fd85985-26a9', 1, 1798357303615, 10000, NULL),
-	('saga/checkout', 'checkout/0', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
-	('saga/checkout', 'checkout/1', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
-	('saga/checkout', 'checkout/10', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
-	('saga/checkout', 'checkout/11', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
-	('saga/checkout', 'checkout/12', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
-	('saga/checkout', 'checkout/13', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
-	('saga/checkout', 'checkout/14', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
-	('saga/checkout', 'checkout/15', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
-	('saga/checkout', 'checkout/16', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
-	('saga/checkout', 'checkout/17', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
-	('saga/checkout', 'checkout/18', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
-	('saga/checkout', 'checkout/19', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
-	('saga/checkout', 'checkout/2', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
-	('saga/checkout', 'checkout/3', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
-	('saga/checkout', 'checkout/4', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
-	('saga/checkout', 'checkout/5', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
-	('saga/checkout', 'checkout/6', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
-	('saga/checkout', 'checkout/7', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
-	('saga/checkout', 'checkout/8', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
-	('saga/checkout', 'checkout/9', 'host:8621:9:7fd85985-26a9', 2, 1798357303630, 10000, NULL),
-	('saga/report', 'report/0', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
-	('saga/report', 'report/1', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
-	('saga/report', 'report/10', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
-	('saga/report', 'report/11', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
-	('saga/report', 'report/12', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
-	('saga/report', 'report/13', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
-	('saga/report', 'report/14', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
-	('saga/report', 'report/15', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
-	('saga/report', 'report/16', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
-	('saga/report', 'report/17', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
-	('saga/report', 'report/18', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
-	('saga/report', 'report/19', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
-	('saga/report', 'report/2', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
-	('saga/report', 'report/3', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
-	('saga/report', 'report/4', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
-	('saga/report', 'report/5', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
-	('saga/report', 'report/6', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
-	('saga/report', 'report/7', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
-	('saga/report', 'report/8', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
-	('saga/report', 'report/9', 'host:8621:9:7fd85985-26a9', 2, 1798357303631, 10000, NULL),
-	('saga/index', 'index/0', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
-	('saga/index', 'index/1', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
-	('saga/index', 'index/10', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
-	('saga/index', 'index/11', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
-	('saga/index', 'index/12', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
-	('saga/index', 'index/13', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
-	('saga/index', 'index/14', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
-	('saga/index', 'index/15', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
-	('saga/index', 'index/16', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
-	('saga/index', 'index/17', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
-	('saga/index', 'index/18', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
-	('saga/index', 'index/19', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
-	('saga/index', 'index/2', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
-	('saga/index', 'index/3', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
-	('saga/index', 'index/4', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
-	('saga/index', 'index/5', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
-	('saga/index', 'index/6', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
-	('saga/index', 'index/7', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
-	('saga/index', 'index/8', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
-	('saga/index', 'index/9', 'host:8621:9:7fd85985-26a9', 2, 1798357303628, 10000, NULL),
-	('drained', 'inbox/billing/orders', 'drain', 1, 1798357293159, 600000, NULL),
-	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798357293159, 600000, NULL),
-	('drained', 'inbox/sagas/replies', 'drain', 1, 1798357293159, 600000, NULL),
-	('drained', 'saga/checkout', 'drain', 1, 1798357293159, 600000, NULL),
-	('drained', 'saga/child', 'drain', 1, 1798357293159, 600000, NULL),
-	('drained', 'saga/index', 'drain', 1, 1798357293159, 600000, NULL),
-	('drained', 'saga/report', 'drain', 1, 1798357293159, 600000, NULL),
-	('drained', 'schedule/report', 'drain', 1, 1798357293159, 600000, NULL),
-	('saga/index/members', 'host:8621:9:7fd85985-26a9', 'host:8621:9:7fd85985-26a9', 1, 1798357303581, 10000, NULL),
-	('inbox/billing/orders', '0', 'host:8621:11:7fd85985-26a9', 2, 1798357303699, 10000, NULL),
-	('inbox/billing/orders', '1', 'host:8621:11:7fd85985-26a9', 2, 1798357303699, 10000, NULL),
-	('inbox/billing/orders', '2', 'host:8621:11:7fd85985-26a9', 2, 1798357303699, 10000, NULL),
-	('inbox/billing/orders', '3', 'host:8621:11:7fd85985-26a9', 2, 1798357303699, 10000, NULL),
-	('inbox/billing/orders', '4', 'host:8621:11:7fd85985-26a9', 2, 1798357303699, 10000, NULL),
-	('inbox/billing/orders', '5', 'host:8621:11:7fd85985-26a9', 2, 1798357303699, 10000, NULL),
-	('inbox/billing/orders', '6', 'host:8621:11:7fd85985-26a9', 2, 1798357303699, 10000, NULL),
-	('inbox/billing/orders', '7', 'host:8621:11:7fd85985-26a9', 2, 1798357303699, 10000, NULL),
-	('outbox/default/members', 'host:8621:10:7fd85985-26a9', 'host:8621:10:7fd85985-26a9', 1, 1798357303582, 10000, NULL),
-	('outbox/default', 'mover', 'host:8621:10:7fd85985-26a9', 1, 1798357303684, 10000, NULL),
-	('inbox/billing/orders/members', 'host:8621:11:7fd85985-26a9', 'host:8621:11:7fd85985-26a9', 1, 1798357303625, 10000, NULL),
-	('inbox/sagas/replies/members', 'host:8621:13:7fd85985-26a9', 'host:8621:13:7fd85985-26a9', 1, 1798357303679, 10000, NULL),
-	('inbox/kitchen/tickets/members', 'host:8621:12:7fd85985-26a9', 'host:8621:12:7fd85985-26a9', 1, 1798357303628, 10000, NULL),
-	('inbox/kitchen/tickets', '0', 'host:8621:12:7fd85985-26a9', 2, 1798357303682, 10000, NULL),
-	('inbox/kitchen/tickets', '1', 'host:8621:12:7fd85985-26a9', 2, 1798357303682, 10000, NULL),
-	('inbox/kitchen/tickets', '2', 'host:8621:12:7fd85985-26a9', 2, 1798357303682, 10000, NULL),
-	('inbox/kitchen/tickets', '3', 'host:8621:12:7fd85985-26a9', 2, 1798357303682, 10000, NULL),
-	('inbox/kitchen/tickets', '4', 'host:8621:12:7fd85985-26a9', 2, 1798357303682, 10000, NULL),
-	('inbox/kitchen/tickets', '5', 'host:8621:12:7fd85985-26a9', 2, 1798357303682, 10000, NULL),
-	('inbox/kitchen/tickets', '6', 'host:8621:12:7fd85985-26a9', 2, 1798357303682, 10000, NULL),
-	('inbox/kitchen/tickets', '7', 'host:8621:12:7fd85985-26a9', 2, 1798357303682, 10000, NULL);
+	('drained', 'inbox/mail/orders', 'drain', 1, 1798473725894, 600000, NULL),
+	('drained', 'outbox/default', 'drain', 1, 1798473725894, 600000, NULL),
+	('inbox/sagas/replies', '0', 'host:11153:13:4c758e66-1553', 2, 1798473736977, 10000, NULL),
+	('inbox/mail/orders', '0', 'host:11153:2:4c758e66-1553', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '3', 'host:11153:2:4c758e66-1553', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '1', 'host:11153:2:4c758e66-1553', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '4', 'host:11153:2:4c758e66-1553', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '6', 'host:11153:2:4c758e66-1553', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '5', 'host:11153:2:4c758e66-1553', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '2', 'host:11153:2:4c758e66-1553', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '7', 'host:11153:2:4c758e66-1553', 1, 0, 10000, NULL),
+	('inbox/sagas/replies', '1', 'host:11153:13:4c758e66-1553', 2, 1798473736977, 10000, NULL),
+	('inbox/sagas/replies', '2', 'host:11153:13:4c758e66-1553', 2, 1798473736977, 10000, NULL),
+	('inbox/sagas/replies/members', 'host:11153:13:4c758e66-1553', 'host:11153:13:4c758e66-1553', 1, 1798473736943, 10000, NULL),
+	('inbox/billing/orders', '0', 'host:11153:11:4c758e66-1553', 2, 1798473736950, 10000, NULL),
+	('inbox/billing/orders', '1', 'host:11153:11:4c758e66-1553', 2, 1798473736950, 10000, NULL),
+	('inbox/billing/orders', '2', 'host:11153:11:4c758e66-1553', 2, 1798473736950, 10000, NULL),
+	('inbox/billing/orders', '3', 'host:11153:11:4c758e66-1553', 2, 1798473736950, 10000, NULL),
+	('inbox/billing/orders', '4', 'host:11153:11:4c758e66-1553', 2, 1798473736950, 10000, NULL),
+	('inbox/billing/orders', '5', 'host:11153:11:4c758e66-1553', 2, 1798473736950, 10000, NULL),
+	('inbox/billing/orders', '6', 'host:11153:11:4c758e66-1553', 2, 1798473736950, 10000, NULL),
+	('inbox/billing/orders', '7', 'host:11153:11:4c758e66-1553', 2, 1798473736950, 10000, NULL),
+	('drained', 'inbox/billing/orders', 'drain', 1, 1798473726754, 600000, NULL),
+	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798473726754, 600000, NULL),
+	('drained', 'inbox/sagas/replies', 'drain', 1, 1798473726754, 600000, NULL),
+	('drained', 'saga/checkout', 'drain', 1, 1798473726754, 600000, NULL),
+	('drained', 'saga/child', 'drain', 1, 1798473726754, 600000, NULL),
+	('drained', 'saga/index', 'drain', 1, 1798473726754, 600000, NULL),
+	('drained', 'saga/report', 'drain', 1, 1798473726754, 600000, NULL),
+	('drained', 'schedule/report', 'drain', 1, 1798473726755, 600000, NULL),
+	('outbox/default/members', 'host:11153:10:4c758e66-1553', 'host:11153:10:4c758e66-1553', 1, 1798473736925, 10000, NULL),
+	('outbox/default', 'mover', 'host:11153:10:4c758e66-1553', 1, 1798473736945, 10000, NULL),
+	('inbox/sagas/replies', '3', 'host:11153:13:4c758e66-1553', 2, 1798473736977, 10000, NULL),
+	('inbox/sagas/replies', '4', 'host:11153:13:4c758e66-1553', 2, 1798473736977, 10000, NULL),
+	('inbox/sagas/replies', '5', 'host:11153:13:4c758e66-1553', 2, 1798473736977, 10000, NULL),
+	('inbox/sagas/replies', '6', 'host:11153:13:4c758e66-1553', 2, 1798473736977, 10000, NULL),
+	('inbox/sagas/replies', '7', 'host:11153:13:4c758e66-1553', 2, 1798473736977, 10000, NULL),
+	('saga-runners/members', 'host:11153:9:4c758e66-1553', 'host:11153:9:4c758e66-1553', 1, 1798473736905, 10000, NULL),
+	('inbox/billing/orders/members', 'host:11153:11:4c758e66-1553', 'host:11153:11:4c758e66-1553', 1, 1798473736926, 10000, NULL),
+	('inbox/kitchen/tickets/members', 'host:11153:12:4c758e66-1553', 'host:11153:12:4c758e66-1553', 1, 1798473736937, 10000, NULL),
+	('inbox/kitchen/tickets', '0', 'host:11153:12:4c758e66-1553', 2, 1798473736968, 10000, NULL),
+	('inbox/kitchen/tickets', '1', 'host:11153:12:4c758e66-1553', 2, 1798473736969, 10000, NULL),
+	('inbox/kitchen/tickets', '2', 'host:11153:12:4c758e66-1553', 2, 1798473736969, 10000, NULL),
+	('inbox/kitchen/tickets', '3', 'host:11153:12:4c758e66-1553', 2, 1798473736969, 10000, NULL),
+	('inbox/kitchen/tickets', '4', 'host:11153:12:4c758e66-1553', 2, 1798473736969, 10000, NULL),
+	('inbox/kitchen/tickets', '5', 'host:11153:12:4c758e66-1553', 2, 1798473736969, 10000, NULL),
+	('inbox/kitchen/tickets', '6', 'host:11153:12:4c758e66-1553', 2, 1798473736969, 10000, NULL),
+	('inbox/kitchen/tickets', '7', 'host:11153:12:4c758e66-1553', 2, 1798473736969, 10000, NULL);
 INSERT INTO holdfast.holdfast_lock VALUES
-	('import', 1798357293465000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:8621:8:7fd85985-26a9/1", "leftMs": 5000}]', 1798357293465);
+	('import', 1798473726848000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:11153:8:4c758e66-1553/1", "leftMs": 5000}]', 1798473726848);
 INSERT INTO holdfast.holdfast_outbox VALUES
-	('replica', 6, 0, 7, 1798357294176, '43b9f9ef-1e3c-4103-8a63-a33ac151045f', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2b6729c51-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798357294159001]],"alive":[["berlin",1798357294159001,{"at":"01a2b6729c51-0000-berlin","value":"soup"}]]}}', NULL),
-	('default', 9, 1, 8, 1798357294177, '9c9aa4d0-d1ba-4c89-a4fa-500f9f6877d8', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
+	('replica', 6, 0, 7, 1798473727126, '42206d84-7458-4608-bd00-38d52e247b2f', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2bd633c8a-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798473727114001]],"alive":[["berlin",1798473727114001,{"at":"01a2bd633c8a-0000-berlin","value":"soup"}]]}}', NULL),
+	('default', 9, 1, 8, 1798473727126, 'bbab7036-98ac-4ca1-b853-ad05f627a494', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_outbox_floor VALUES
-	('default', 2, '1798357290.44325 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
+	('default', 2, '1798473724.77061 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
 INSERT INTO holdfast.holdfast_outbox_later VALUES
-	(1, 'default', 13, 1798443691686, 1798357291686, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
+	(1, 'default', 13, 1798560125992, 1798473725992, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_queue_group VALUES
-	(14574894218465, 'orders', 'mail', 8),
-	(47136930181406, 'replies', 'sagas', 8),
-	(91903909381190, 'orders', 'billing', 8),
-	(6557848682848, 'tickets', 'kitchen', 8);
+	(49085568571679, 'orders', 'mail', 8),
+	(121295826572969, 'orders', 'billing', 8),
+	(106679099959965, 'replies', 'sagas', 8),
+	(80236457676505, 'tickets', 'kitchen', 8);
 INSERT INTO holdfast.holdfast_queue_head VALUES
 	(1, 6, NULL);
 INSERT INTO holdfast.holdfast_queue_message VALUES
-	(0, 1798357291637, 1798357291950, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
-	(1, 1798357291655, 1798357291950, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
-	(2, 1798357291663, 1798357291950, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
-	(3, 1798357291667, 1798357291950, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
-	(4, 1798357292757, 1798357292839, 15, 0, 'tickets', 'cancelled~1fjbbqnzy7/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1fjbbqnzy7","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
-	(5, 1798357292757, 1798357292839, 11, 0, 'tickets', 'asking~20xar3rh8h/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~20xar3rh8h","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+	(0, 1798473725976, 1798473726106, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
+	(1, 1798473725984, 1798473726106, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
+	(2, 1798473725987, 1798473726106, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
+	(3, 1798473725989, 1798473726106, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
+	(4, 1798473726510, 1798473726515, 11, 0, 'tickets', 'asking~qrt7urp2o/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~qrt7urp2o","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
+	(5, 1798473726511, 1798473726515, 15, 0, 'tickets', 'cancelled~ozmcl6xjs/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~ozmcl6xjs","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 INSERT INTO holdfast.holdfast_queue_pending VALUES
-	(14574894218465, 0, 1798357291950, 5),
-	(14574894218465, 1, 1798357291950, 7),
-	(14574894218465, 2, 1798357291950, 1),
-	(14574894218465, 3, 1798357291950, 1);
+	(49085568571679, 0, 1798473726106, 5),
+	(49085568571679, 1, 1798473726106, 7),
+	(49085568571679, 2, 1798473726106, 1),
+	(49085568571679, 3, 1798473726106, 1);
 INSERT INTO holdfast.holdfast_queue_topic VALUES
-	('replies', 0, 0),
 	('orders', 0, 0),
+	('replies', 0, 0),
 	('tickets', 0, 0);
 INSERT INTO holdfast.holdfast_replica_member VALUES
 	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_replica_record VALUES
-	('cart', 'ada', '[["berlin",1798357294159001]]', '[["berlin",1798357294159001,{"at":"01a2b6729c51-0000-berlin","value":"soup"}]]', 0, 18, 862200584952, 1798357294163, 0);
+	('cart', 'ada', '[["berlin",1798473727114001]]', '[["berlin",1798473727114001,{"at":"01a2bd633c8a-0000-berlin","value":"soup"}]]', 0, 18, 184303265672, 1798473727117, 0);
 INSERT INTO holdfast.holdfast_saga VALUES
-	(142911036663194, 1798357291786, NULL, NULL, 315360000000, 0, 0, 'delayed', 'checkout', 'checkout/13', NULL, NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, NULL, NULL, 1798443691786, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(142600030849940, 1798357291799, NULL, NULL, 2592000000, 0, 0, '92ec3b33-067d-4fa7-8f6f-9c018a56d792', 'index', 'index/1', NULL, NULL, '', 'page', NULL, 'hBSe1SrjMv-5LVbU', '"last"', NULL, NULL, 0, 0, 0, 0, 0, 0, NULL, NULL, 1798443691812, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(1486745487285, 1798357291714, NULL, NULL, 315360000000, 0, 0, 'waiting', 'checkout', 'checkout/10', NULL, NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1798357292283, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(130596060337063, 1798357291700, NULL, NULL, 315360000000, 0, 0, 'sleeping', 'checkout', 'checkout/10', NULL, NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, 1798443692702, NULL, 1798357292283, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(131750904737211, 1798357291707, NULL, NULL, 315360000000, 0, 0, 'parent', 'checkout', 'checkout/2', NULL, NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1798357292283, NULL, 'running', NULL, 'saga "parent/child"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(218389614848652, 1798357291720, NULL, NULL, 315360000000, 0, 0, 'signalled', 'checkout', 'checkout/15', NULL, NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1798357292283, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(145390178921407, 1798357291740, NULL, NULL, 315360000000, 0, 0, 'cancelled', 'checkout', 'checkout/15', NULL, NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1798357292283, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(205729337483009, 1798357291734, NULL, NULL, 315360000000, 0, 0, 'asking', 'checkout', 'checkout/11', NULL, NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1798357292283, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(126273052491570, 1798357291691, NULL, NULL, 315360000000, 0, 0, 'completed', 'checkout', 'checkout/0', NULL, NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1798357292283, 1798357293010, 'completed', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(85188430268744, 1798357292655, NULL, 131750904737211, 315360000000, 0, 0, 'parent/child', 'child', 'child/8', 'parent', NULL, NULL, NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, 1798443693030, NULL, 1798357292852, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(191547273068424, 1798357291773, NULL, NULL, 315360000000, 0, 0, 'stuck', 'checkout', 'checkout/2', NULL, NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1798357292283, NULL, 'stuck', NULL, '{"group":"ad87ef1434","headline":"compensate of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"compensate of step \"reserve\"","position":"0","phase":"compensate"}', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(199188434514427, 1798357291761, NULL, NULL, 315360000000, 0, 0, 'compensating', 'checkout', 'checkout/13', NULL, NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, 1798357293860, 2, 1798357294085, NULL, 'compensating', NULL, 'retry of compensate "reserve"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(204391010945989, 1798357291753, NULL, NULL, 315360000000, 0, 0, 'retrying', 'checkout', 'checkout/2', NULL, NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, 1798357293920, 2, 1798357294085, NULL, 'running', NULL, 'retry of do "charge"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(118490194711875, 1798357294084, NULL, NULL, 315360000000, 0, 0, 'crashed', 'checkout', 'checkout/0', NULL, NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, 1798357294084, 2, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(246511087004164, 1798357294169, NULL, NULL, 315360000000, 0, 0, 'new', 'checkout', 'checkout/0', NULL, NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, 1798357294169, 2, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT);
+	(57915952687353, 1798473726034, NULL, NULL, 315360000000, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798560126034, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(160342090529783, 1798473726041, NULL, NULL, 2592000000, 0, 0, 'ade2325b-7750-4a9d-8f36-0fe438a4731e', 'index', NULL, NULL, '', 'page', NULL, 'hBSe1SrjMv-5LVbU', '"last"', NULL, NULL, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798560126046, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(202235946282268, 1798473726006, NULL, NULL, 315360000000, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798560126370, 1, 'host:11153:3:4c758e66-1553', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(105769009838575, 1798473726011, NULL, NULL, 315360000000, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:11153:3:4c758e66-1553', NULL, NULL, 'running', NULL, 'saga "parent/child"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(203498147010826, 1798473726014, NULL, NULL, 315360000000, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:11153:3:4c758e66-1553', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(86527153195464, 1798473726360, NULL, 105769009838575, 315360000000, 0, 0, 'parent/child', 'child', 'parent', NULL, NULL, NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798560126514, 1, 'host:11153:3:4c758e66-1553', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(181218341515434, 1798473726017, NULL, NULL, 315360000000, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:11153:3:4c758e66-1553', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(75528291656112, 1798473726019, NULL, NULL, 315360000000, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:11153:3:4c758e66-1553', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(70498033923160, 1798473726022, NULL, NULL, 315360000000, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:11153:3:4c758e66-1553', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(50601985610145, 1798473725999, NULL, NULL, 315360000000, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:11153:3:4c758e66-1553', NULL, 1798473726588, 'completed', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(23320342753459, 1798473726031, NULL, NULL, 315360000000, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:11153:3:4c758e66-1553', NULL, NULL, 'stuck', NULL, '{"group":"ad87ef1434","headline":"compensate of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"compensate of step \"reserve\"","position":"0","phase":"compensate"}', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(9566735215995, 1798473726024, NULL, NULL, 315360000000, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798473726948, 2, 'host:11153:9:4c758e66-1553', 1, NULL, 'running', NULL, 'retry of do "charge"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(208005399330977, 1798473726027, NULL, NULL, 315360000000, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798473726948, 2, 'host:11153:9:4c758e66-1553', 1, NULL, 'compensating', NULL, 'retry of compensate "reserve"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(171282720663943, 1798473727110, NULL, NULL, 315360000000, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798473727110, 1, 'host:11153:9:4c758e66-1553', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(257796205499938, 1798473727121, NULL, NULL, 315360000000, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798473727121, 1, 'host:11153:9:4c758e66-1553', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT);
 INSERT INTO holdfast.holdfast_saga_call VALUES
-	(126273052491570, 1798357292341, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798357292606, NULL),
-	(130596060337063, 1798357292341, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798357292615, NULL),
-	(131750904737211, 1798357292341, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798357292626, NULL),
-	(1486745487285, 1798357292341, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798357292627, NULL),
-	(126273052491570, 1798357292637, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798357292675, NULL),
-	(1486745487285, 1798357292657, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798357292697, NULL),
-	(130596060337063, 1798357292664, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798357292697, NULL),
-	(131750904737211, 1798357292673, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798357292697, NULL),
-	(130596060337063, 1798357292702, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, 1798443692702, 1798357292702, NULL),
-	(131750904737211, 1798357292703, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL),
-	(218389614848652, 1798357292341, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798357292734, NULL),
-	(145390178921407, 1798357292341, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798357292747, NULL),
-	(204391010945989, 1798357292341, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798357292751, NULL),
-	(205729337483009, 1798357292341, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798357292755, NULL),
-	(218389614848652, 1798357292754, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798357292762, NULL),
-	(204391010945989, 1798357292758, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', 1798438562849, NULL, NULL),
-	(145390178921407, 1798357292757, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798357292784, NULL),
-	(191547273068424, 1798357292962, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798357293015, NULL),
-	(199188434514427, 1798357292989, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798357293015, NULL),
-	(191547273068424, 1798357293016, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, 1798357293016, NULL),
-	(199188434514427, 1798357293017, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, 1798357293017, NULL),
-	(205729337483009, 1798357292762, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798357292793, NULL),
-	(145390178921407, 1798357292788, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL),
-	(205729337483009, 1798357292794, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL),
-	(85188430268744, 1798357293030, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, 1798443693030, 1798357293030, NULL),
-	(199188434514427, 1798357292341, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', 1798441427219, 1798357292916, NULL),
-	(191547273068424, 1798357292341, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798357292918, NULL),
-	(126273052491570, 1798357292681, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, 1798357292989, NULL),
-	(118490194711875, 1798357294088, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798357294119, NULL),
-	(118490194711875, 1798357294128, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL);
+	(50601985610145, 1798473726242, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798473726327, NULL),
+	(202235946282268, 1798473726242, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798473726332, NULL),
+	(105769009838575, 1798473726242, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798473726333, NULL),
+	(203498147010826, 1798473726242, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798473726339, NULL),
+	(50601985610145, 1798473726346, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798473726368, NULL),
+	(202235946282268, 1798473726348, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798473726368, NULL),
+	(105769009838575, 1798473726350, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798473726368, NULL),
+	(202235946282268, 1798473726370, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, 1798560126370, 1798473726370, NULL),
+	(105769009838575, 1798473726371, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL),
+	(203498147010826, 1798473726365, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798473726395, NULL),
+	(181218341515434, 1798473726242, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798473726489, NULL),
+	(75528291656112, 1798473726242, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798473726490, NULL),
+	(70498033923160, 1798473726242, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798473726499, NULL),
+	(9566735215995, 1798473726242, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798473726503, NULL),
+	(181218341515434, 1798473726508, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798473726532, NULL),
+	(75528291656112, 1798473726511, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798473726532, NULL),
+	(75528291656112, 1798473726535, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL),
+	(70498033923160, 1798473726535, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL),
+	(86527153195464, 1798473726514, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, 1798560126514, 1798473726514, NULL),
+	(70498033923160, 1798473726513, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798473726532, NULL),
+	(9566735215995, 1798473726519, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', 1798536722931, NULL, NULL),
+	(23320342753459, 1798473726242, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798473726577, NULL),
+	(50601985610145, 1798473726371, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, 1798473726582, NULL),
+	(208005399330977, 1798473726242, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', 1798542749532, 1798473726573, NULL),
+	(208005399330977, 1798473726577, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798473726592, NULL),
+	(208005399330977, 1798473726594, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, 1798473726594, NULL),
+	(23320342753459, 1798473726584, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798473726584, NULL),
+	(23320342753459, 1798473726584, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, 1798473726584, NULL),
+	(171282720663943, 1798473727111, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798473727116, NULL),
+	(171282720663943, 1798473727119, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL);
+INSERT INTO holdfast.holdfast_saga_runner VALUES
+	('checkout', ''),
+	('child', ''),
+	('index', ''),
+	('report', ''),
+	('checkout', 'host:11153:9:4c758e66-1553'),
+	('child', 'host:11153:9:4c758e66-1553'),
+	('index', 'host:11153:9:4c758e66-1553'),
+	('report', 'host:11153:9:4c758e66-1553');
 INSERT INTO holdfast.holdfast_saga_schedule VALUES
-	('report', 1798357291959, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:8621:9:7fd85985-26a9"}]', NULL, NULL);
+	('report', 1798473726107, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:11153:9:4c758e66-1553","isFunction":true}]', NULL, NULL);
 INSERT INTO holdfast.holdfast_saga_signal VALUES
-	(1798357294170368, 'signalled', 218389614848652, 'checkout/15', 'approved', '3f0eb7f3-4222-4e46-9664-9413277c333b', 'null', 1798357294170, NULL),
-	(1798357294174279, 'cancelled', 145390178921407, 'checkout/15', '/cancel', 'c2103733-2756-4599-89cf-01f3cfde169a', NULL, 1798357294174, NULL);
+	(1798473727122667, 'signalled', 181218341515434, 'checkout', 'approved', '19df4ee7-445b-4b95-86d1-11d38f31135e', 'null', 1798473727123, NULL),
+	(1798473727124050, 'cancelled', 70498033923160, 'checkout', '/cancel', '4eb63b7d-14df-4079-a14b-8e1c8ed17207', NULL, 1798473727124, NULL);
 INSERT INTO holdfast.holdfast_schema VALUES
 	(1, 1, 1);
 INSERT INTO public.effect VALUES
@@ -925,17 +856,17 @@ INSERT INTO public.effect VALUES
 	('waiting reserve', ''),
 	('signalled reserve', ''),
 	('asking reserve', ''),
-	('retrying reserve', ''),
 	('cancelled reserve', ''),
+	('retrying reserve', ''),
 	('compensating reserve', ''),
 	('stuck reserve', ''),
 	('completed ship', ''),
 	('billing handled', ''),
-	('asking cook', '["replies","asking~20xar3rh8h","cook"]'),
-	('cancelled cook', '["replies","cancelled~1fjbbqnzy7","cook"]'),
+	('cancelled cook', '["replies","cancelled~ozmcl6xjs","cook"]'),
+	('asking cook', '["replies","asking~qrt7urp2o","cook"]'),
 	('crashed reserve', ''),
-	('given', '{"key":"3e33c744-8a1e-878f-af91-e40c42f69171","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4MzU3Mjk0MTU5MDAxXV0","id":"7825488622542424286","token":"1798357293465000"}');
-SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798357290459675, true);
+	('given', '{"key":"03045cc2-71a2-8d8a-95f5-3f26c54f49b1","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NDczNzI3MTE0MDAxXV0","id":"7825488622542424286","token":"1798473726848000"}');
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798473724787037, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_later_id_seq', 1, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_sequence_seq', 8, true);
 ALTER TABLE ONLY holdfast.holdfast_audit
@@ -1002,6 +933,8 @@ ALTER TABLE ONLY holdfast.holdfast_saga_flow
     ADD CONSTRAINT holdfast_saga_flow_pkey PRIMARY KEY (flow_key);
 ALTER TABLE ONLY holdfast.holdfast_saga
     ADD CONSTRAINT holdfast_saga_pkey PRIMARY KEY (id);
+ALTER TABLE ONLY holdfast.holdfast_saga_runner
+    ADD CONSTRAINT holdfast_saga_runner_pkey PRIMARY KEY (name, owner);
 ALTER TABLE ONLY holdfast.holdfast_saga_schedule
     ADD CONSTRAINT holdfast_saga_schedule_pkey PRIMARY KEY (name);
 ALTER TABLE ONLY holdfast.holdfast_saga_signal
@@ -1049,14 +982,15 @@ CREATE UNIQUE INDEX holdfast_saga_debounce ON holdfast.holdfast_saga USING btree
 CREATE INDEX holdfast_saga_ended ON holdfast.holdfast_saga USING btree (ended_at_ms) WHERE (ended_at_ms IS NOT NULL);
 CREATE INDEX holdfast_saga_expiry ON holdfast.holdfast_saga USING btree ((((ended_at_ms + retention_ms) + kept_ms))) WHERE (((ended_at_ms + retention_ms) + kept_ms) IS NOT NULL);
 CREATE INDEX holdfast_saga_flow_expiry ON holdfast.holdfast_saga_flow USING btree (((window_at_ms + window_ms)));
-CREATE INDEX holdfast_saga_flow_key ON holdfast.holdfast_saga USING btree (name, held_at_ms, flow_key) WHERE ((flow_key IS NOT NULL) AND (held_epoch IS NOT NULL));
+CREATE INDEX holdfast_saga_flow_key ON holdfast.holdfast_saga USING btree (name, flow_key) WHERE ((flow_key IS NOT NULL) AND (held_epoch IS NOT NULL));
 CREATE INDEX holdfast_saga_interrupted ON holdfast.holdfast_saga USING btree (name) WHERE (interruptions >= 3);
 CREATE INDEX holdfast_saga_limited ON holdfast.holdfast_saga USING btree (name, urgency, flow_key, poll_at_ms) WHERE ((poll_at_ms IS NOT NULL) AND (flow_key IS NOT NULL));
-CREATE INDEX holdfast_saga_poll ON holdfast.holdfast_saga USING btree (partition_name, poll_at_ms) WHERE ((poll_at_ms IS NOT NULL) AND (urgency >= 0));
+CREATE INDEX holdfast_saga_poll ON holdfast.holdfast_saga USING btree (name, poll_at_ms) WHERE ((poll_at_ms IS NOT NULL) AND (urgency >= 0));
+CREATE INDEX holdfast_saga_runner_owner ON holdfast.holdfast_saga_runner USING btree (owner);
 CREATE INDEX holdfast_saga_signal_order ON holdfast.holdfast_saga_signal USING btree (incarnation, number);
 CREATE INDEX holdfast_saga_signal_unread ON holdfast.holdfast_saga_signal USING btree (unread_in, number) WHERE (unread_in IS NOT NULL);
 CREATE INDEX holdfast_saga_status ON holdfast.holdfast_saga USING btree (status, name, started_at_ms, id) WHERE (status IS NOT NULL);
-CREATE INDEX holdfast_saga_urgency ON holdfast.holdfast_saga USING btree (partition_name, urgency, poll_at_ms) WHERE (poll_at_ms IS NOT NULL);
+CREATE INDEX holdfast_saga_urgency ON holdfast.holdfast_saga USING btree (name, urgency, poll_at_ms) WHERE (poll_at_ms IS NOT NULL);
 CREATE INDEX holdfast_two_phase_expiry ON holdfast.holdfast_two_phase USING btree (((begun_at_ms + retention_ms))) WHERE ((decision = 'abort'::text) AND (finished_at_ms IS NOT NULL));
 CREATE INDEX holdfast_two_phase_finished ON holdfast.holdfast_two_phase USING btree (log, decision, begun_at_ms, id) WHERE (finished_at_ms IS NOT NULL);
 CREATE INDEX holdfast_two_phase_open ON holdfast.holdfast_two_phase USING btree (log, begun_at_ms, id) WHERE (finished_at_ms IS NULL);

@@ -32,8 +32,7 @@ export interface Worker {
    * at most `drainTimeoutMs` (default: 10,000 for consumers, 5,000 for sagas and the relay).
    *
    * A step that takes longer is aborted, and runs again elsewhere without losing an attempt. During the wait,
-   * other workers run new sagas. Sagas that have begun, and events, wait if they share a partition with work in
-   * flight.
+   * other workers run all other sagas. Events wait if they share a partition with work in flight.
    * @example
    * ```ts
    * await worker.stop({ drainTimeoutMs: 20_000 })

@@ -51,8 +51,8 @@ describe.each(inThisRun(storeKinds))('lifetimes on %s', (kind) => {
     expect(await counts()).toEqual([4, 1, 2, 1, 1, 1])
     await advance(stranger, 2 * DAY_MS)
     expect(await counts()).toEqual([0, 0, 1, 0, 0, 0])
-    expect(await count(db, "lease where scope like 'saga/%/members'")).toBe(0)
-    expect(await count(db, "lease where scope = 'saga/pay'")).toBe(20)
+    expect(await count(db, "lease where scope like 'saga%'")).toBe(0)
+    expect(await count(db, "saga_runner where name = 'pay'")).toBe(1)
   })
 
   it('keeps unfinished events, and the children and barrier rows of an unfinished saga', async () => {

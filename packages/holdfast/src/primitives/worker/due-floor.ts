@@ -6,8 +6,8 @@
  * returns to the time before it was first seen, and a late commit is found. After an error, a failover or a jump
  * back of the clock, the floor returns to the beginning.
  *
- * Only a read from the beginning finds a time that was set back by hand. The pauses between such reads double, so
- * that their cost per dead row stays the same.
+ * Only a read from the beginning finds a time that was set back by hand. Such a read follows every few seconds,
+ * so that the floor cannot hide work for longer.
  */
 import { engineOf } from '../../store/orm/engine-of.ts'
 import { compileSql, type Sql, sql } from '../../store/sql/sql.ts'
@@ -15,12 +15,12 @@ import type { Store } from '../../store/store.ts'
 
 const SNAPSHOT_CHECK_MS = 5_000
 const WRITERS_CHECK_MS = 500
-const FULL_READ_MS = { first: 5_000, max: 600_000 }
+const FULL_READ_MS = 5_000
 /** Covers jumps of the clock that are too small to notice. */
-export const FLOOR_MARGIN_MS = 1_000
+const FLOOR_MARGIN_MS = 1_000
 
 /** PostgreSQL: true if a session has kept its snapshot while many transactions have passed. */
-export const IS_SNAPSHOT_OLD = sql`exists (select from pg_stat_activity where coalesce(datname = current_database(), true)
+const IS_SNAPSHOT_OLD = sql`exists (select from pg_stat_activity where coalesce(datname = current_database(), true)
     and greatest(age(backend_xmin), age(backend_xid)) >= 10000)`
 
 const snapshots = new WeakMap<object, { isOld: boolean; atMs: number }>()
@@ -68,7 +68,7 @@ export class DueFloor {
   #nextMs = 0
   #isPolling = false
   #checked: WritersCheck | undefined
-  #fullRead = { atMs: 0, pauseMs: 0 }
+  #fullReadAtMs = 0
 
   constructor(store: Store, ...tables: string[]) {
     this.#store = store
@@ -139,9 +139,8 @@ export class DueFloor {
       last !== undefined &&
       last.serverRun === row.run &&
       nowMs - last.nowMs > askedAtMs - last.answeredAtMs - FLOOR_MARGIN_MS / 2
-    if (!isSteady || askedAtMs >= this.#fullRead.atMs) {
-      const pauseMs = isSteady ? Math.min(2 * this.#fullRead.pauseMs, FULL_READ_MS.max) : FULL_READ_MS.first
-      this.#fullRead = { atMs: askedAtMs + pauseMs, pauseMs }
+    if (!isSteady || askedAtMs >= this.#fullReadAtMs) {
+      this.#fullReadAtMs = askedAtMs + FULL_READ_MS
       this.lower()
     }
     return { nowMs, answeredAtMs: clock.monotonic(), serverRun: row.run, writers }

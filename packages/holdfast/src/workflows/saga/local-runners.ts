@@ -4,9 +4,9 @@ import type { NewSaga } from './journal/rows.ts'
 
 /** Direct access to a runner in this process, so that sagas started here do not wait for a poll. */
 export interface LocalRunner {
-  /** Returns one of the runner's leases for this saga definition, or undefined if it has none. */
+  /** Returns the guard for a new saga of this kind, or undefined if the runner cannot start one now. */
   holds(name: string): Guard | undefined
-  /** Like `holds`, but returns undefined if the runner has no capacity for another saga. */
+  /** Like `holds`, but returns undefined if the saga must wait for a claim. */
   room(name: string): Guard | undefined
   /**
    * Starts the saga with the journal's next commit, and runs it if the runner has capacity. Other results:
@@ -16,7 +16,7 @@ export interface LocalRunner {
    */
   startSaga(saga: NewSaga, guard: Guard): Promise<'started' | 'exists' | 'rejected' | 'unknown'>
   /** Offers a new saga to the runner. Call it after the saga's row has committed. */
-  offer(saga: NewSaga, guard: Guard | undefined): void
+  offer(saga: NewSaga, guard: Guard): void
   /** Polls without a delay. */
   wake(): void
   /** True if the runner has this saga in memory. */

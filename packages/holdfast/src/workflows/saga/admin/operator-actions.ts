@@ -169,7 +169,7 @@ async function resume(tx: BegunTransaction, { id, incarnation }: Found): Promise
     sql`update ${table('saga_call')} set attempts = 0, failures = 0, due_at_ms = null where incarnation = ${incarnation} and attempts > 0`,
   )
   await tx.execute(
-    sql`update ${table('saga')} set ${await setWoken(tx)}, reason = null, crashes = 0, state = case when exists (select 1 from
+    sql`update ${table('saga')} set ${setWoken(tx.store)}, reason = null, crashes = 0, state = case when exists (select 1 from
       ${table('saga_call')} where incarnation = ${incarnation} and kind = 'compensate') then 'compensating' else 'running' end where id = ${id}`,
   )
 }

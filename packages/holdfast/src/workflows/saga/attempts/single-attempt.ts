@@ -16,7 +16,7 @@ export interface AttemptContext {
   readonly step: string
   /** The idempotency key, a UUID. All attempts of a call share it. Its compensation has a different key. */
   readonly key: string
-  /** The epoch of the runner's lease. Attempts made after a takeover have a higher epoch. */
+  /** The epoch of the saga. It rises each time that a worker claims the saga, also after a crash. */
   readonly epoch: bigint
   /** The number of this attempt, starting at 1. */
   readonly attempt: number

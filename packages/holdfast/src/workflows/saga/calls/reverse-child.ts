@@ -73,7 +73,7 @@ async function readChild(store: Store, { id, incarnation }: Child) {
 async function reopen(tx: Transaction, { id, incarnation }: Child): Promise<void> {
   const error = { name: 'Parent', message: 'its parent has compensated it' }
   const changed = await tx.execute(
-    sql`update ${tx.store.table('saga')} set state = 'compensating', ended_at_ms = null, output = null, ${await setWoken(tx)}, cancel = 1,
+    sql`update ${tx.store.table('saga')} set state = 'compensating', ended_at_ms = null, output = null, ${setWoken(tx.store)}, cancel = 1,
       reason = ${error.message} where id = ${id} and incarnation = ${incarnation} and state = 'completed'`,
   )
   const cause: CompensationCause = { kind: 'cancelled', error: { ...error, headline: error.message } }

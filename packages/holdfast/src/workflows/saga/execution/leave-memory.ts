@@ -136,7 +136,6 @@ const LOGGED_CALLS_MAX = 20
 export function drop(run: LeavingRun, reason: unknown): void {
   const { env, row } = run
   run.attempts.keep(row.incarnation)
-  run.writer.onBlocked = undefined
   // If the store has lost the saga, this log entry is the only record of its calls.
   const calls = [...run.calls].slice(-LOGGED_CALLS_MAX).map(({ step }) => step)
   const level = reason instanceof AlreadyStarted ? 'info' : 'warn'

@@ -73,6 +73,7 @@ export async function attemptWithRetries<T>(
     while (!signal.aborted && row.dueAtMs !== null && isPending(row.dueAtMs - env.nowMs(), policy))
       await run.wait(row.dueAtMs, `retry of ${phase} "${step}"`, signal).catch(() => {})
     await run.durable()
+    if (run.idle) await run.regainSlot(signal)
     if (rules.parkIfYielding()) return never()
     if (signal.aborted) return { kind: 'failed', error: signal.reason, unknown }
     const attempt = row.attempts + 1
@@ -135,7 +136,7 @@ async function attemptInTurn<T>(
   }
 }
 
-/** A participant's epoch would enter the lease that many sagas share. An implausible one fails only this call. */
+/** A participant's epoch would become that of the saga, and could overflow. An implausible one fails the call. */
 function checkEpoch(error: unknown, { step, epoch }: Pick<AttemptContext, 'step' | 'epoch'>): unknown {
   if (!isHoldfastError(error, 'STALE_EPOCH') || error.details.presented !== epoch) return error
   const { current } = error.details
@@ -213,14 +214,14 @@ function failureOf(thrown: unknown): { error: unknown; unknown: boolean; isRunni
 
 /**
  * Ends the run and returns true if a participant has seen a newer epoch. Usually another runner has taken
- * over the partition. But the store might also have lost commits and returned to an older epoch. To recover
- * from that loss, this function raises the partition's epoch.
+ * over the saga. But the store might also have lost commits and returned to an older epoch. To recover
+ * from that loss, this function raises the saga's epoch.
  */
 async function isSuperseded(run: SagaRun, error: unknown): Promise<boolean> {
   if (!isHoldfastError(error, 'STALE_EPOCH') || error.details.current === undefined) return false
   // Ignore errors about other leases. The step's own code might use a lease too.
   if (error.details.presented !== run.env.guard.epoch) return false
-  await retryStatement(run, 'raise the epoch of a lease', () =>
+  await retryStatement(run, 'raise the epoch of a saga', () =>
     run.env.raiseEpoch(error.details.current as bigint),
   )
   run.lose(error)

@@ -22,12 +22,13 @@ export interface RunEnvironment {
   readonly dry: boolean
   /** Returns the current time on the store's clock. */
   nowMs(): number
-  /** Raises the partition's epoch to a value greater than `above`, if this runner still holds the lease. */
+  /** Makes the saga's next epoch greater than `above`, if this runner still holds the saga. */
   raiseEpoch(above: bigint): Promise<void>
   /** Called when the saga has left memory. The saga has not necessarily ended: it can resume later. */
   onOver(ended: SagaEnd | undefined): void
   /** Called if the saga leaves memory without a successful write. Its row might still need to be released. */
   onDropped(): void
-  /** Called when all calls of the run start waiting, and again when a call becomes active. */
+  hasFreeSlot(): boolean
+  /** Called when the run gives up its slot, and when it takes one again. */
   onIdle(idle: boolean): void
 }

@@ -1,4 +1,3 @@
-import { fromFloor } from '../../../primitives/worker/due-floor.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 
@@ -11,11 +10,11 @@ export function isOverdue({ dialect, table }: Store): Sql {
 }
 
 /** Lets the waiting sagas that have timed out bypass their limits, as cancelled ones do. Skips locked rows. */
-export async function markOverdue(store: Store, names: readonly string[], floorMs = 0): Promise<void> {
+export async function markOverdue(store: Store, names: readonly string[]): Promise<void> {
   const { dialect, table } = store
   await store.autocommitExecute(
     sql`update ${table('saga')} set cancel = 1 where id in (select id from ${table('saga')} as s
-      where ${dialect.isOneOf(sql`name`, 'text', names)} and poll_at_ms is not null and cancel = 0${fromFloor(store, sql`deadline_at_ms`, floorMs)} and ${isOverdue(store)}
+      where ${dialect.isOneOf(sql`name`, 'text', names)} and poll_at_ms is not null and cancel = 0 and ${isOverdue(store)}
       limit ${BATCH}${dialect.forUpdate({ skipLocked: dialect.skipLocked })})`,
     { urgent: true },
   )

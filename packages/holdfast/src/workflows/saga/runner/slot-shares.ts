@@ -6,6 +6,8 @@
  * to a tenth of all slots.
  */
 export class SlotShares {
+  /** The slots that a claim in flight may fill. */
+  claimed = 0
   readonly #slots: number
   readonly #kinds: Map<string, { readonly active: number; readonly turn: number }>
   #active = 0
@@ -23,7 +25,7 @@ export class SlotShares {
   }
 
   get free(): number {
-    return Math.max(0, this.#slots - this.#active)
+    return Math.max(0, this.#slots - this.#active - this.claimed)
   }
 
   /** Returns the number of further sagas of this kind that may become active. */

@@ -305,7 +305,6 @@ create table "holdfast_saga" (
   priority integer not null default 0,
   id text primary key,
   name text not null,
-  partition_name text not null,
   parent_id text,
   saga_key text,
   flow_key text,
@@ -323,9 +322,11 @@ create table "holdfast_saga" (
   interruptions integer not null default 0,
   interrupted_step text,
   mismatched_at_ms bigint,
+  mismatched_by text,
   due_at_ms bigint,
+  epoch bigint not null default 0,
+  holder text,
   held_epoch bigint,
-  held_at_ms bigint,
   ended_at_ms bigint,
   state text not null,
   output text,
@@ -351,9 +352,9 @@ create table "holdfast_saga" (
     when flow_key is not null then '/queue'
     else '/runner' end) stored
 ) with (fillfactor = 50);
-create index "holdfast_saga_poll" on "holdfast_saga" (partition_name, poll_at_ms) where poll_at_ms is not null and urgency >= 0;
-create index "holdfast_saga_flow_key" on "holdfast_saga" (name, held_at_ms, flow_key) where flow_key is not null and held_epoch is not null;
-create index "holdfast_saga_urgency" on "holdfast_saga" (partition_name, urgency, poll_at_ms) where poll_at_ms is not null;
+create index "holdfast_saga_poll" on "holdfast_saga" (name, poll_at_ms) where poll_at_ms is not null and urgency >= 0;
+create index "holdfast_saga_flow_key" on "holdfast_saga" (name, flow_key) where flow_key is not null and held_epoch is not null;
+create index "holdfast_saga_urgency" on "holdfast_saga" (name, urgency, poll_at_ms) where poll_at_ms is not null;
 create index "holdfast_saga_limited" on "holdfast_saga" (name, urgency, flow_key, poll_at_ms) where poll_at_ms is not null and flow_key is not null;
 create unique index "holdfast_saga_debounce" on "holdfast_saga" (name, debounce_key, nullif(begun, 1)) where debounce_key is not null and ended_at_ms is null;
 create index "holdfast_saga_deadline" on "holdfast_saga" (name, deadline_at_ms) where deadline_at_ms is not null and poll_at_ms is not null and cancel = 0;
@@ -400,6 +401,8 @@ create table "holdfast_saga_signal" (
 create index "holdfast_saga_signal_order" on "holdfast_saga_signal" (incarnation, number);
 create index "holdfast_saga_signal_unread" on "holdfast_saga_signal" (unread_in, number) where unread_in is not null;
 create table "holdfast_saga_schedule" (name text primary key, last_tick_ms bigint not null, cron text not null, timezone text not null, saga_name text not null default '', runners text not null default '[]', run_id text, requested_at_ms bigint);
+create table "holdfast_saga_runner" (name text not null, owner text not null, primary key (name, owner));
+create index "holdfast_saga_runner_owner" on "holdfast_saga_runner" (owner);
 create table "holdfast_saga_flow" (flow_key text primary key, window_at_ms bigint not null, window_ms bigint not null, used integer not null);
 create index "holdfast_saga_flow_expiry" on "holdfast_saga_flow" ((window_at_ms + window_ms));
 create function "holdfast_saga_assert" (held bigint, written bigint) returns integer language plpgsql as $holdfast$

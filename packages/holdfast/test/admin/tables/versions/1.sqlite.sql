@@ -161,7 +161,6 @@ create table if not exists "holdfast_saga" (
   priority integer not null default 0,
   id text primary key,
   name text not null,
-  partition_name text not null,
   parent_id text,
   saga_key text,
   flow_key text,
@@ -179,9 +178,11 @@ create table if not exists "holdfast_saga" (
   interruptions integer not null default 0,
   interrupted_step text,
   mismatched_at_ms integer,
+  mismatched_by text,
   due_at_ms integer,
+  epoch integer not null default 0,
+  holder text,
   held_epoch integer,
-  held_at_ms integer,
   ended_at_ms integer,
   state text not null,
   output text,
@@ -208,11 +209,11 @@ create table if not exists "holdfast_saga" (
     else '/runner' end) stored
 );
 --> statement-breakpoint
-create index if not exists "holdfast_saga_poll" on "holdfast_saga" (partition_name, poll_at_ms) where poll_at_ms is not null and urgency >= 0;
+create index if not exists "holdfast_saga_poll" on "holdfast_saga" (name, poll_at_ms) where poll_at_ms is not null and urgency >= 0;
 --> statement-breakpoint
-create index if not exists "holdfast_saga_flow_key" on "holdfast_saga" (name, held_at_ms, flow_key) where flow_key is not null and held_epoch is not null;
+create index if not exists "holdfast_saga_flow_key" on "holdfast_saga" (name, flow_key) where flow_key is not null and held_epoch is not null;
 --> statement-breakpoint
-create index if not exists "holdfast_saga_urgency" on "holdfast_saga" (partition_name, urgency, poll_at_ms) where poll_at_ms is not null;
+create index if not exists "holdfast_saga_urgency" on "holdfast_saga" (name, urgency, poll_at_ms) where poll_at_ms is not null;
 --> statement-breakpoint
 create index if not exists "holdfast_saga_limited" on "holdfast_saga" (name, urgency, flow_key, poll_at_ms) where poll_at_ms is not null and flow_key is not null;
 --> statement-breakpoint
@@ -272,6 +273,10 @@ create index if not exists "holdfast_saga_signal_order" on "holdfast_saga_signal
 create index if not exists "holdfast_saga_signal_unread" on "holdfast_saga_signal" (unread_in, number) where unread_in is not null;
 --> statement-breakpoint
 create table if not exists "holdfast_saga_schedule" (name text primary key, last_tick_ms integer not null, cron text not null, timezone text not null, saga_name text not null default '', runners text not null default '[]', run_id text, requested_at_ms integer) without rowid;
+--> statement-breakpoint
+create table if not exists "holdfast_saga_runner" (name text not null, owner text not null, primary key (name, owner)) without rowid;
+--> statement-breakpoint
+create index if not exists "holdfast_saga_runner_owner" on "holdfast_saga_runner" (owner);
 --> statement-breakpoint
 create table if not exists "holdfast_saga_flow" (flow_key text primary key, window_at_ms integer not null, window_ms integer not null, used integer not null) without rowid;
 --> statement-breakpoint

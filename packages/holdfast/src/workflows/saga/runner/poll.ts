@@ -1,0 +1,93 @@
+/** The one statement with which a runner looks for work of all its kinds. */
+import { isLeased } from '../../../primitives/lease/heartbeat.ts'
+import { type Sql, sql } from '../../../store/sql/sql.ts'
+import type { Store } from '../../../store/store.ts'
+import { isKindPaused } from '../journal/can-run.ts'
+import { kindsAs } from '../journal/columns.ts'
+import { RUNNERS } from '../journal/holders.ts'
+import { unreadFor } from './events.ts'
+
+export interface Poll {
+  readonly kinds: readonly string[]
+  readonly owner: string
+  /** The due sagas of a kind are counted up to this number. */
+  readonly maxCount: number
+}
+
+export interface DueKind {
+  readonly name: string
+  readonly count: number
+  /** The most crashes of a counted saga. Sagas that a crash has interrupted are counted first. */
+  readonly crashes: number
+}
+
+export interface PollResult {
+  readonly due: readonly DueKind[]
+  /** The kinds that have unread events for this runner. */
+  readonly unread: readonly string[]
+  readonly paused: readonly string[]
+  /** The number of other runners that have one of the kinds. */
+  readonly peers: number
+  readonly isRegistered: boolean
+  readonly hasExpiredRunner: boolean
+  readonly nowMs: number
+  /** The time until the next known work: 0 or less if it is due, and Infinity if none exists. */
+  readonly idleMs: number
+}
+
+interface PollRow
+  extends Record<'now_ms' | 'peers' | 'is_registered' | 'has_expired', unknown>,
+    Record<'due_at_ms' | 'unread' | 'is_paused' | 'due' | 'crashes', unknown> {
+  /** Null in the only row, if no kind has work. */
+  readonly kind: string | null
+}
+
+export async function pollKinds(store: Store, poll: Poll): Promise<PollResult> {
+  const { dialect, table } = store
+  const ofDue = (aggregate: Sql) =>
+    sql`case when due_at_ms <= now_ms and is_paused = 0 then (select ${aggregate} from (select * from (select crashes from ${table('saga')}
+      where name = found.kind and poll_at_ms <= now_ms and urgency >= 0
+      order by poll_at_ms limit (select cast(${poll.maxCount} as integer))) as heads limit ${sql.raw(String(COUNT_MAX))}) as counted) end`
+  const rows = await store.read<PollRow>(
+    sql`with fleet as materialized (select ${dialect.nowMs} as now_ms,
+        (select count(*) from ${table('lease')} as l where scope = ${RUNNERS} and until_ms > 0 and l.name <> ${poll.owner}
+          and (select 1 from ${table('saga_runner')} as r where r.owner = l.name and ${dialect.isOneOf(sql`r.name`, 'text', poll.kinds)} limit 1) = 1) as peers,
+        (select 1 from ${table('saga_runner')} where owner = ${poll.owner} limit 1) as is_registered,
+        case when ${hasExpiredRunner(store)} then 1 else 0 end as has_expired)
+      select fleet.*, found.*, ${ofDue(sql`count(*)`)} as due, ${ofDue(sql`max(crashes)`)} as crashes
+      from fleet left join ${firstWork(store, poll)} on due_at_ms is not null or unread is not null or is_paused = 1`,
+  )
+  const fleet = rows[0] as PollRow
+  const nowMs = Number(fleet.now_ms)
+  const kinds = rows.filter((row): row is PollRow & { kind: string } => row.kind !== null)
+  const active = kinds.filter(({ is_paused }) => Number(is_paused) === 0)
+  return {
+    due: active
+      .map((row) => ({ name: row.kind, count: Number(row.due), crashes: Number(row.crashes) }))
+      .filter(({ count }) => count > 0),
+    unread: active.filter(({ unread }) => unread !== null).map(({ kind }) => kind),
+    paused: kinds.filter(({ is_paused }) => Number(is_paused) === 1).map(({ kind }) => kind),
+    peers: Number(fleet.peers),
+    isRegistered: fleet.is_registered !== null,
+    hasExpiredRunner: Number(fleet.has_expired) === 1,
+    nowMs,
+    idleMs: Math.min(...active.map((row) => (row.unread === null ? Number(row.due_at_ms) - nowMs : 0))),
+  }
+}
+
+/** Bounds `maxCount`. As a constant in the statement, it also bounds the planner's estimate. */
+export const COUNT_MAX = 200
+
+/** A table expression with the first waiting saga and unread event of each kind. It takes two index lookups each. */
+export function firstWork(store: Store, { kinds, owner }: Pick<Poll, 'kinds' | 'owner'>): Sql {
+  const { dialect, table } = store
+  return sql`(select g.kind,
+      (select poll_at_ms from ${table('saga')} where name = g.kind and poll_at_ms is not null and urgency >= 0 order by poll_at_ms limit 1) as due_at_ms,
+      (select number from ${table('saga_signal')} where ${unreadFor(store, owner)} limit 1) as unread,
+      case when ${isKindPaused(store, sql`g.kind`)} then 1 else 0 end as is_paused
+    from ${kindsAs(dialect, kinds)} limit ${kinds.length}) as found`
+}
+
+export function hasExpiredRunner(store: Store): Sql {
+  return sql`exists (select 1 from ${store.table('lease')} where scope = ${RUNNERS} and until_ms > 0 and not ${isLeased(store)})`
+}
