@@ -60,16 +60,24 @@ function systemsOf({ workers }: Case): string[] {
   return Object.keys(SYSTEMS).filter((system) => workers === undefined || !system.includes('limit'))
 }
 
-function measure(options: BenchOptions, { metric, workers, addedMs }: Case, system: string): Promise<Sample[]> {
+function measure(
+  options: BenchOptions,
+  { metric, workers, addedMs }: Case,
+  system: string,
+): Promise<Sample[]> {
   return withDatabase(options.serverUrl, async (url) => {
-    const queue = (await SYSTEMS[system]?.({ system, url, slots: 1, connections: 2 }, async () => {})) as Queue
+    const queue = (await SYSTEMS[system]?.(
+      { system, url, slots: 1, connections: 2 },
+      async () => {},
+    )) as Queue
     const proxy = addedMs > 0 ? await startProxy(url, addedMs) : undefined
     const target = { system, url: proxy?.url ?? url }
     try {
       const results = workers
         ? await measureFleet(queue, target, workers, options.rounds)
         : [await measureBacklog(queue, target, Math.ceil(BACKLOG * options.scale))]
-      for (const { value, unit } of results) options.progress(`${metric}: ${system}: ${value.toFixed(0)} ${unit}`)
+      for (const { value, unit } of results)
+        options.progress(`${metric}: ${system}: ${value.toFixed(0)} ${unit}`)
       return results.map((result) => ({ system, metric, ...result }))
     } finally {
       await queue.close()
@@ -100,7 +108,11 @@ async function measureBacklog(queue: Queue, target: Target, count: number) {
   await pool.query('analyze').finally(() => pool.end())
   await using fleet = await startWorkers(1, { ...target, slots: 20, connections: 10, jobMs: 0 })
   const { times, ...faults } = await fleet.finish(count)
-  return { unit: 'jobs/s', value: (1_000 * times.length) / (Number(times.at(-1)) - Number(times[0])), ...faults }
+  return {
+    unit: 'jobs/s',
+    value: (1_000 * times.length) / (Number(times.at(-1)) - Number(times[0])),
+    ...faults,
+  }
 }
 
 const inputsOf = (length: number) => Array.from({ length }, (_, n) => ({ n }))

@@ -55,8 +55,10 @@ function onGraphile(limitOf: (input: Input) => object): Open {
     const utils = await makeWorkerUtils(shared)
     await utils.migrate()
     return {
-      add: (inputs) => utils.addJobs(inputs.map((payload) => ({ identifier: 'job', payload, ...limitOf(payload) }))),
-      startWorker: () => run({ ...shared, concurrency: slots, taskList: { job: (input) => work(input as Input) } }),
+      add: (inputs) =>
+        utils.addJobs(inputs.map((payload) => ({ identifier: 'job', payload, ...limitOf(payload) }))),
+      startWorker: () =>
+        run({ ...shared, concurrency: slots, taskList: { job: (input) => work(input as Input) } }),
       close: () => shared.pgPool.end(),
     }
   }
@@ -70,8 +72,17 @@ async function onBoss({ url, slots, connections }: Setup, work: Parameters<Open>
   await boss.createQueue('job')
   const options = { batchSize: slots, pollingIntervalSeconds: 0.5, burstWhenBatchFull: true }
   return {
-    add: (inputs) => boss.insert('job', inputs.map((data) => ({ data }))),
-    startWorker: () => boss.work<Input>('job', options, async (jobs) => void (await Promise.all(jobs.map(({ data }) => work(data))))),
+    add: (inputs) =>
+      boss.insert(
+        'job',
+        inputs.map((data) => ({ data })),
+      ),
+    startWorker: () =>
+      boss.work<Input>(
+        'job',
+        options,
+        async (jobs) => void (await Promise.all(jobs.map(({ data }) => work(data)))),
+      ),
     close: () => boss.stop(),
   }
 }

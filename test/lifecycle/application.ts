@@ -300,5 +300,14 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
       await beforeCommit?.(tx)
       return id
     })
-  return { hf, worker, encoder, encode, sagas, participant, place, close: () => hf.close().then(() => pool.end()) }
+  return {
+    hf,
+    worker,
+    encoder,
+    encode,
+    sagas,
+    participant,
+    place,
+    close: () => hf.close().then(() => pool.end()),
+  }
 }

@@ -12,7 +12,14 @@ import { checkCostUnderSnapshot, compareCost, measureCost } from './cost.ts'
 import { placeOrder, sendSignals, serveCustomers } from './customers.ts'
 import { type Dice, diceOf } from './dice.ts'
 import { had, isActive, type Violation } from './ledger.ts'
-import { checkCleanup, checkRetention, checkSlots, checkStatus, checkTableSizes, observeSagas } from './observe.ts'
+import {
+  checkCleanup,
+  checkRetention,
+  checkSlots,
+  checkStatus,
+  checkTableSizes,
+  observeSagas,
+} from './observe.ts'
 import { act, actOnSagas, operate } from './operator.ts'
 import { DAY_MS, HOUR_MS, makeOrder, type Plan, type TimelineEvent } from './plan.ts'
 import { allPages, Production } from './production.ts'

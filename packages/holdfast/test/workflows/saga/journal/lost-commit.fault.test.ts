@@ -31,8 +31,9 @@ async function cuttingStore(url: string) {
     target: { host: hostname, port: Number(port) },
     onChunk: (piece, direction, connection) => {
       if (direction === 'down') return replies.delete(connection) ? 'cut' : undefined
-      // A batch without additional statements uses autocommit, so it sends no COMMIT.
-      if (!piece.includes('commit\0') && !piece.includes('with held as')) return undefined
+      // A claim, and a batch without additional statements, use autocommit, so they send no COMMIT.
+      if (!['commit\0', 'with held as', 'with picked as'].some((text) => piece.includes(text)))
+        return undefined
       if (left === 0 || --left > 0) return undefined
       cut += 1
       if (mode === 'lost') return 'cut'
