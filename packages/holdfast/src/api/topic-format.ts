@@ -3,7 +3,6 @@
 import { randomUUID } from 'node:crypto'
 import { HoldfastError, isHoldfastError } from '../core/errors/errors.ts'
 import { checkArguments, isName, isObject, show } from '../core/validation/arguments.ts'
-import { encodeJson } from '../core/validation/json.ts'
 import { checkSchema, type StandardSchemaV1 } from '../core/validation/standard-schema.ts'
 import type { Message } from '../messaging/broker/broker.ts'
 import {
@@ -14,12 +13,12 @@ import {
   type RawRecord,
   toBytes,
 } from '../messaging/broker/record.ts'
-import { withExponents } from '../messaging/exact-json.ts'
+import { checkSize, toCheckedJson } from '../messaging/checked-json.ts'
 import type { ReceivedMessage } from '../messaging/inbox/received-message.ts'
 import { EncodedPayload, type OutboundMessage } from '../messaging/outbox/message.ts'
 import { type EventRetention, retentionHeader } from '../messaging/queue/retention.ts'
+import { stripFields } from '../messaging/strip-fields.ts'
 import { type Steps, wait } from '../store/transaction/steps.ts'
-import { stripFields } from './strip-fields.ts'
 
 /** The result of a topic's `encode`. A string stands for its UTF-8 bytes. */
 export interface EncodedRecord {
@@ -93,18 +92,12 @@ export class TopicFormat {
         'topic.publish',
         decode === undefined || `topic "${topic}" has decode, so it needs encode to publish`,
       )
-      // Encode the input, not the schema's output. The consumer applies the schema again.
-      const json = withExponents(encodeJson(subject, data, maxDataBytes))
-      checkSize(subject, json, maxDataBytes)
-      const output = yield* wait(checkSchema(subject, schema, JSON.parse(json), data))
-      const whole = JSON.parse(json)
-      const reduced = yield* stripFields(schema, whole, output)
-      const stored = reduced === whole ? json : withExponents(JSON.stringify(reduced))
+      const { json, output } = yield* toCheckedJson(subject, schema, data, maxDataBytes)
       return {
         ...given,
         topic,
         key: this.#keyOf(output),
-        payload: new EncodedPayload(`${head}${stored}}`, order),
+        payload: new EncodedPayload(`${head}${json}}`, order),
       }
     }
     const output = yield* wait(checkSchema(subject, schema, data))
@@ -219,11 +212,4 @@ function toRawRecord(encoded: EncodedRecord, eventKey: string): RawRecord {
     headers: entries.map(([name, header]) => [name, toBytes(header)]),
     routingKey,
   }
-}
-
-function checkSize(subject: string, payload: string, limit: number): void {
-  const bytes = Buffer.byteLength(payload)
-  if (bytes <= limit) return
-  const message = `the encoded value has ${bytes} bytes; the limit is ${limit}`
-  throw new HoldfastError('PAYLOAD_INVALID', { subject, issues: [{ path: '$', message }] })
 }

@@ -1,0 +1,33 @@
+import { HoldfastError } from '../core/errors/errors.ts'
+import { encodeJson } from '../core/validation/json.ts'
+import { checkSchema, type StandardSchemaV1 } from '../core/validation/standard-schema.ts'
+import { type Steps, wait } from '../store/transaction/steps.ts'
+import { withExponents } from './exact-json.ts'
+import { stripFields } from './strip-fields.ts'
+
+/**
+ * Encodes an event or a replicated record, and checks that a reader with the same schema can read the JSON.
+ * `output` is the value that such a reader gets.
+ * @throws PAYLOAD_INVALID
+ */
+export function* toCheckedJson(
+  subject: string,
+  schema: StandardSchemaV1,
+  value: unknown,
+  maxBytes: number,
+): Steps<{ readonly json: string; readonly output: unknown }> {
+  // Encode the input, not the schema's output. The reader applies the schema again.
+  const json = withExponents(encodeJson(subject, value, maxBytes))
+  checkSize(subject, json, maxBytes)
+  const output = yield* wait(checkSchema(subject, schema, JSON.parse(json), value))
+  const whole = JSON.parse(json)
+  const reduced = yield* stripFields(schema, whole, output)
+  return { json: reduced === whole ? json : withExponents(JSON.stringify(reduced)), output }
+}
+
+export function checkSize(subject: string, payload: string, limit: number): void {
+  const bytes = Buffer.byteLength(payload)
+  if (bytes <= limit) return
+  const message = `the encoded value has ${bytes} bytes; the limit is ${limit}`
+  throw new HoldfastError('PAYLOAD_INVALID', { subject, issues: [{ path: '$', message }] })
+}
