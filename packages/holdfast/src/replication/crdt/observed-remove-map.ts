@@ -28,7 +28,8 @@ export interface ObservedRemoveMap<S> {
 
 export interface ObservedRemoveMapKind<S> extends Mergeable<ObservedRemoveMap<S>> {
   /**
-   * Applies `change` to the value of `key`, or to the empty state if the key does not exist.
+   * Applies `change` to the value of `key`, or to the empty state if the key does not exist. The result is
+   * merged with the other replicas' values. To reset a value, remove its key first.
    * @throws CONFIG_INVALID if the replica name is invalid
    * @throws PAYLOAD_INVALID unless the key is a string of 1 to 1,000 characters
    */
@@ -50,7 +51,7 @@ export interface ObservedRemoveMapKind<S> extends Mergeable<ObservedRemoveMap<S>
  * Creates an observed-remove map whose values are `Mergeable`. If an update and a removal of a key are
  * concurrent, the key keeps the complete updated value.
  *
- * Size: one value per key and concurrent update, and one count per replica that has written. Removed keys use
+ * Size: one value per key and replica that has updated it, and one count per replica. Removed keys use
  * no space. Each change copies the map.
  *
  * Be careful with counters as values. Suppose that one replica removes and recreates a counter while another
@@ -67,7 +68,9 @@ export function observedRemoveMap<S>(values: Mergeable<S>): ObservedRemoveMapKin
   checkArguments('observedRemoveMap', isMergeableArgument('values', values))
   const kind = `observed-remove-map of ${values.kind}`
   const mergedValue = (alive: LiveDots<S>): S =>
-    alive.length === 1 ? (alive[0] as { value: S }).value : alive.map((dot) => dot.value).reduce(values.merge)
+    alive.length === 1
+      ? (alive[0] as { value: S }).value
+      : alive.map((dot) => dot.value).reduce((a, b) => values.merge(a, b))
   const methods: ObservedRemoveMapKind<S> = {
     kind,
     empty: { context: emptyVector, entries: new Map() },
@@ -79,7 +82,10 @@ export function observedRemoveMap<S>(values: Mergeable<S>): ObservedRemoveMapKin
       const alive = state.entries.get(key)
       const value = change(alive === undefined ? values.empty : mergedValue(alive))
       const dot = nextDot(state.context, replica)
-      const entries = new Map(state.entries).set(key, withLiveDot([], { ...dot, value }))
+      // The other replicas keep their dots. If this replica is restored from a backup and reuses `dot`, a merge
+      // drops this value, which must not be the only copy of their updates.
+      const others = alive?.filter((one) => one.replica !== replica) ?? []
+      const entries = new Map(state.entries).set(key, withLiveDot(others, { ...dot, value }))
       return { context: withDot(state.context, dot), entries }
     },
     remove(state, replica, key) {
