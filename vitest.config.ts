@@ -65,7 +65,7 @@ const ONLY_IN_FULL_RUN = [
   'test/package/pack.e2e.test.ts',
   // Long random runs.
   '**/race/search/sleep-sets.e2e.test.ts',
-  '**/replication/replica/convergence.fault.test.ts',
+  '**/replication/replica/{convergence,many-records}.fault.test.ts',
   '**/workflows/saga/model/model.e2e.test.ts',
   // The long searches of the tools. The tests of their verdicts stay.
   '**/cli/hunt/{command,proxy,spellings}.e2e.test.ts',

@@ -97,7 +97,7 @@ function step(others: readonly unknown[], given: Argument): Row {
 const REPLICA = {
   id: 'a',
   members: ['a', 'b'],
-  collections: { notes: { merge: 'last-writer-wins' } },
+  collections: { notes: { merge: 'last-writer-wins', changes: true } },
 } as const
 const ACTION = { action: 'fences.reset', filter: { ids: ['i'] } }
 
@@ -313,6 +313,8 @@ const SUBJECTS: readonly Subject[] = [
       update: [TX, must('notes'), must('k'), FN, options()],
       delete: [TX, must('notes'), must('k'), options()],
       get: [must('notes'), must('k'), options()],
+      list: [must('notes'), options()],
+      changes: [must('notes')],
       confirmed: [must({ id: 'i' }), required({ writtenBy: 1 })],
       answer: [must({ ask: 'sums', set: 'default', from: 'b' })],
       replication: [required({ broker: () => broker })],

@@ -21,7 +21,7 @@ export function keepStore({ at }: { readonly at: string }): Promise<GoBack> {
 }
 
 async function keepFile(path: string): Promise<GoBack> {
-  const kept = `${path}.kept-${Date.now()}`
+  const kept = `${path}.kept-${process.hrtime.bigint()}`
   const source = openSqlite(path)
   source.exec(`vacuum into '${kept}'`)
   source.close()

@@ -479,11 +479,11 @@ CREATE TABLE holdfast.holdfast_replica_member (
 );
 CREATE TABLE holdfast.holdfast_replica_record (
     collection text NOT NULL,
-    record_key text NOT NULL,
+    record_key text NOT NULL COLLATE pg_catalog."C",
     vector text NOT NULL,
     siblings text NOT NULL,
     dead integer NOT NULL,
-    bucket integer NOT NULL,
+    key_hash bigint NOT NULL,
     digest bigint NOT NULL,
     changed_at_ms bigint NOT NULL,
     retention_ms bigint DEFAULT 0 NOT NULL
@@ -651,132 +651,132 @@ INSERT INTO holdfast.holdfast_consumer VALUES
 	('tickets', 'kitchen', 'kitchen', 0, NULL),
 	('replies', 'sagas', 'sagas', 0, NULL);
 INSERT INTO holdfast.holdfast_dead_letter VALUES
-	('625ccefe-aff0-4cf8-987c-1ea8f14166d2', 'inbox/billing', 7, 1, 0, 0, 1798473726636, 1798473725984, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+	('f29feefe-adc6-4b7a-8472-82bb3750f346', 'inbox/billing', 7, 1, 0, 0, 1798475734511, 1798475733334, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 INSERT INTO holdfast.holdfast_fence VALUES
-	('import', 1798473726848000, 'host:11153:8:4c758e66-1553/1');
+	('import', 1798475734781000, 'host:8531:8:5e229af5-6b2e/1');
 INSERT INTO holdfast.holdfast_heartbeat VALUES
-	('da12df96-bfab-4a18-b0f1-75ef8066967e', 1, 1798473735243, 10000),
-	('a6a4b7d7-09d4-42f1-9494-23f5bcb213b0', 3, 1798473736152, 10000),
-	('de4882e2-7730-4c3d-8802-038522ca5fb6', 3, 1798473736913, 10000);
+	('7315606a-4951-4c2e-8a73-3fd2518f7877', 1, 1798475742358, 10000),
+	('7fccac69-7d4c-477c-8b0d-04d2170bc611', 3, 1798475743577, 10000),
+	('e0709461-12fd-458a-ae28-ec548f54b196', 4, 1798475744911, 10000);
 INSERT INTO holdfast.holdfast_history VALUES
-	(962, 29974562, 0, 0, 0);
+	(995, 29974595, 0, 0, 0);
 INSERT INTO holdfast.holdfast_id_counter VALUES
 	('ids', 1, 4096);
 INSERT INTO holdfast.holdfast_idempotency_record VALUES
-	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798473725961, 315360000000),
-	('inbox/billing', 'handled', 'orders', 1, NULL, 1798473726605, 315360000000),
-	('inbox/billing', 'dead', 'orders', 1, NULL, 1798473726627, 315360000000),
-	('inbox/kitchen', 'asking~qrt7urp2o/cook:do', 'tickets', 1, NULL, 1798473726658, 604800000),
-	('inbox/kitchen', 'cancelled~ozmcl6xjs/cook:do', 'tickets', 1, NULL, 1798473726660, 604800000),
-	('participant/messages', 'cancelled~ozmcl6xjs', '', 0, NULL, 1798473726664, 315360000000),
-	('participant/messages', 'cancelled~ozmcl6xjs', 'cook/do', 0, NULL, 1798473726664, 315360000000),
-	('participant/messages', 'asking~qrt7urp2o', '', 0, NULL, 1798473726667, 315360000000),
-	('participant/messages', 'asking~qrt7urp2o', 'cook/do', 0, NULL, 1798473726667, 315360000000);
+	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798475733302, 315360000000),
+	('inbox/kitchen', 'cancelled~vdz9l48to/cook:do', 'tickets', 1, NULL, 1798475734459, 604800000),
+	('inbox/billing', 'handled', 'orders', 1, NULL, 1798475734461, 315360000000),
+	('participant/messages', 'cancelled~vdz9l48to', '', 0, NULL, 1798475734483, 315360000000),
+	('participant/messages', 'cancelled~vdz9l48to', 'cook/do', 0, NULL, 1798475734483, 315360000000),
+	('inbox/billing', 'dead', 'orders', 1, NULL, 1798475734500, 315360000000),
+	('inbox/kitchen', 'asking~10sriu11hp/cook:do', 'tickets', 1, NULL, 1798475734526, 604800000),
+	('participant/messages', 'asking~10sriu11hp', '', 0, NULL, 1798475734533, 315360000000),
+	('participant/messages', 'asking~10sriu11hp', 'cook/do', 0, NULL, 1798475734533, 315360000000);
 INSERT INTO holdfast.holdfast_inbox_parked VALUES
-	('inbox/billing', 'orders', 1, 'key parked', 1798473726325001, 2, 1798473726106, 1798548050066, '1798473725987', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
-	('inbox/billing', 'orders', 1, 'key parked', 1798473726325002, 1, 1798473726106, 1798473726683, '1798473725989', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
+	('inbox/billing', 'orders', 1, 'key parked', 1798475733985001, 2, 1798475733513, 1798547209586, '1798475733339', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
+	('inbox/billing', 'orders', 1, 'key parked', 1798475733985002, 1, 1798475733513, 1798475734541, '1798475733341', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
 INSERT INTO holdfast.holdfast_inbox_session VALUES
-	('inbox/billing/orders', 0, 'host:11153:11:4c758e66-1553'),
-	('inbox/billing/orders', 6, 'host:11153:11:4c758e66-1553'),
-	('inbox/billing/orders', 2, 'host:11153:11:4c758e66-1553'),
-	('inbox/billing/orders', 1, 'host:11153:11:4c758e66-1553'),
-	('inbox/billing/orders', 3, 'host:11153:11:4c758e66-1553'),
-	('inbox/billing/orders', 4, 'host:11153:11:4c758e66-1553'),
-	('inbox/billing/orders', 5, 'host:11153:11:4c758e66-1553'),
-	('inbox/billing/orders', 7, 'host:11153:11:4c758e66-1553'),
-	('inbox/kitchen/tickets', 0, 'host:11153:12:4c758e66-1553'),
-	('inbox/kitchen/tickets', 1, 'host:11153:12:4c758e66-1553'),
-	('inbox/kitchen/tickets', 3, 'host:11153:12:4c758e66-1553'),
-	('inbox/kitchen/tickets', 2, 'host:11153:12:4c758e66-1553'),
-	('inbox/kitchen/tickets', 5, 'host:11153:12:4c758e66-1553'),
-	('inbox/kitchen/tickets', 6, 'host:11153:12:4c758e66-1553'),
-	('inbox/kitchen/tickets', 4, 'host:11153:12:4c758e66-1553'),
-	('inbox/kitchen/tickets', 7, 'host:11153:12:4c758e66-1553'),
-	('inbox/sagas/replies', 5, 'host:11153:13:4c758e66-1553'),
-	('inbox/sagas/replies', 0, 'host:11153:13:4c758e66-1553'),
-	('inbox/sagas/replies', 1, 'host:11153:13:4c758e66-1553'),
-	('inbox/sagas/replies', 2, 'host:11153:13:4c758e66-1553'),
-	('inbox/sagas/replies', 4, 'host:11153:13:4c758e66-1553'),
-	('inbox/sagas/replies', 3, 'host:11153:13:4c758e66-1553'),
-	('inbox/sagas/replies', 6, 'host:11153:13:4c758e66-1553'),
-	('inbox/sagas/replies', 7, 'host:11153:13:4c758e66-1553');
+	('inbox/kitchen/tickets', 1, 'host:8531:12:5e229af5-6b2e'),
+	('inbox/kitchen/tickets', 3, 'host:8531:12:5e229af5-6b2e'),
+	('inbox/kitchen/tickets', 2, 'host:8531:12:5e229af5-6b2e'),
+	('inbox/kitchen/tickets', 4, 'host:8531:12:5e229af5-6b2e'),
+	('inbox/kitchen/tickets', 7, 'host:8531:12:5e229af5-6b2e'),
+	('inbox/kitchen/tickets', 5, 'host:8531:12:5e229af5-6b2e'),
+	('inbox/kitchen/tickets', 6, 'host:8531:12:5e229af5-6b2e'),
+	('inbox/kitchen/tickets', 0, 'host:8531:12:5e229af5-6b2e'),
+	('inbox/sagas/replies', 0, 'host:8531:13:5e229af5-6b2e'),
+	('inbox/sagas/replies', 1, 'host:8531:13:5e229af5-6b2e'),
+	('inbox/sagas/replies', 2, 'host:8531:13:5e229af5-6b2e'),
+	('inbox/sagas/replies', 3, 'host:8531:13:5e229af5-6b2e'),
+	('inbox/sagas/replies', 4, 'host:8531:13:5e229af5-6b2e'),
+	('inbox/sagas/replies', 5, 'host:8531:13:5e229af5-6b2e'),
+	('inbox/sagas/replies', 6, 'host:8531:13:5e229af5-6b2e'),
+	('inbox/sagas/replies', 7, 'host:8531:13:5e229af5-6b2e'),
+	('inbox/billing/orders', 0, 'host:8531:11:5e229af5-6b2e'),
+	('inbox/billing/orders', 1, 'host:8531:11:5e229af5-6b2e'),
+	('inbox/billing/orders', 2, 'host:8531:11:5e229af5-6b2e'),
+	('inbox/billing/orders', 3, 'host:8531:11:5e229af5-6b2e'),
+	('inbox/billing/orders', 4, 'host:8531:11:5e229af5-6b2e'),
+	('inbox/billing/orders', 5, 'host:8531:11:5e229af5-6b2e'),
+	('inbox/billing/orders', 6, 'host:8531:11:5e229af5-6b2e'),
+	('inbox/billing/orders', 7, 'host:8531:11:5e229af5-6b2e');
 INSERT INTO holdfast.holdfast_lease VALUES
-	('drained', 'inbox/mail/orders', 'drain', 1, 1798473725894, 600000, NULL),
-	('drained', 'outbox/default', 'drain', 1, 1798473725894, 600000, NULL),
-	('inbox/sagas/replies', '0', 'host:11153:13:4c758e66-1553', 2, 1798473736977, 10000, NULL),
-	('inbox/mail/orders', '0', 'host:11153:2:4c758e66-1553', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '3', 'host:11153:2:4c758e66-1553', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '1', 'host:11153:2:4c758e66-1553', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '4', 'host:11153:2:4c758e66-1553', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '6', 'host:11153:2:4c758e66-1553', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '5', 'host:11153:2:4c758e66-1553', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '2', 'host:11153:2:4c758e66-1553', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '7', 'host:11153:2:4c758e66-1553', 1, 0, 10000, NULL),
-	('inbox/sagas/replies', '1', 'host:11153:13:4c758e66-1553', 2, 1798473736977, 10000, NULL),
-	('inbox/sagas/replies', '2', 'host:11153:13:4c758e66-1553', 2, 1798473736977, 10000, NULL),
-	('inbox/sagas/replies/members', 'host:11153:13:4c758e66-1553', 'host:11153:13:4c758e66-1553', 1, 1798473736943, 10000, NULL),
-	('inbox/billing/orders', '0', 'host:11153:11:4c758e66-1553', 2, 1798473736950, 10000, NULL),
-	('inbox/billing/orders', '1', 'host:11153:11:4c758e66-1553', 2, 1798473736950, 10000, NULL),
-	('inbox/billing/orders', '2', 'host:11153:11:4c758e66-1553', 2, 1798473736950, 10000, NULL),
-	('inbox/billing/orders', '3', 'host:11153:11:4c758e66-1553', 2, 1798473736950, 10000, NULL),
-	('inbox/billing/orders', '4', 'host:11153:11:4c758e66-1553', 2, 1798473736950, 10000, NULL),
-	('inbox/billing/orders', '5', 'host:11153:11:4c758e66-1553', 2, 1798473736950, 10000, NULL),
-	('inbox/billing/orders', '6', 'host:11153:11:4c758e66-1553', 2, 1798473736950, 10000, NULL),
-	('inbox/billing/orders', '7', 'host:11153:11:4c758e66-1553', 2, 1798473736950, 10000, NULL),
-	('drained', 'inbox/billing/orders', 'drain', 1, 1798473726754, 600000, NULL),
-	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798473726754, 600000, NULL),
-	('drained', 'inbox/sagas/replies', 'drain', 1, 1798473726754, 600000, NULL),
-	('drained', 'saga/checkout', 'drain', 1, 1798473726754, 600000, NULL),
-	('drained', 'saga/child', 'drain', 1, 1798473726754, 600000, NULL),
-	('drained', 'saga/index', 'drain', 1, 1798473726754, 600000, NULL),
-	('drained', 'saga/report', 'drain', 1, 1798473726754, 600000, NULL),
-	('drained', 'schedule/report', 'drain', 1, 1798473726755, 600000, NULL),
-	('outbox/default/members', 'host:11153:10:4c758e66-1553', 'host:11153:10:4c758e66-1553', 1, 1798473736925, 10000, NULL),
-	('outbox/default', 'mover', 'host:11153:10:4c758e66-1553', 1, 1798473736945, 10000, NULL),
-	('inbox/sagas/replies', '3', 'host:11153:13:4c758e66-1553', 2, 1798473736977, 10000, NULL),
-	('inbox/sagas/replies', '4', 'host:11153:13:4c758e66-1553', 2, 1798473736977, 10000, NULL),
-	('inbox/sagas/replies', '5', 'host:11153:13:4c758e66-1553', 2, 1798473736977, 10000, NULL),
-	('inbox/sagas/replies', '6', 'host:11153:13:4c758e66-1553', 2, 1798473736977, 10000, NULL),
-	('inbox/sagas/replies', '7', 'host:11153:13:4c758e66-1553', 2, 1798473736977, 10000, NULL),
-	('saga-runners/members', 'host:11153:9:4c758e66-1553', 'host:11153:9:4c758e66-1553', 1, 1798473736905, 10000, NULL),
-	('inbox/billing/orders/members', 'host:11153:11:4c758e66-1553', 'host:11153:11:4c758e66-1553', 1, 1798473736926, 10000, NULL),
-	('inbox/kitchen/tickets/members', 'host:11153:12:4c758e66-1553', 'host:11153:12:4c758e66-1553', 1, 1798473736937, 10000, NULL),
-	('inbox/kitchen/tickets', '0', 'host:11153:12:4c758e66-1553', 2, 1798473736968, 10000, NULL),
-	('inbox/kitchen/tickets', '1', 'host:11153:12:4c758e66-1553', 2, 1798473736969, 10000, NULL),
-	('inbox/kitchen/tickets', '2', 'host:11153:12:4c758e66-1553', 2, 1798473736969, 10000, NULL),
-	('inbox/kitchen/tickets', '3', 'host:11153:12:4c758e66-1553', 2, 1798473736969, 10000, NULL),
-	('inbox/kitchen/tickets', '4', 'host:11153:12:4c758e66-1553', 2, 1798473736969, 10000, NULL),
-	('inbox/kitchen/tickets', '5', 'host:11153:12:4c758e66-1553', 2, 1798473736969, 10000, NULL),
-	('inbox/kitchen/tickets', '6', 'host:11153:12:4c758e66-1553', 2, 1798473736969, 10000, NULL),
-	('inbox/kitchen/tickets', '7', 'host:11153:12:4c758e66-1553', 2, 1798473736969, 10000, NULL);
+	('drained', 'inbox/mail/orders', 'drain', 1, 1798475733205, 600000, NULL),
+	('drained', 'outbox/default', 'drain', 1, 1798475733205, 600000, NULL),
+	('inbox/sagas/replies', '0', 'host:8531:13:5e229af5-6b2e', 2, 1798475744954, 10000, NULL),
+	('inbox/mail/orders', '0', 'host:8531:2:5e229af5-6b2e', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '1', 'host:8531:2:5e229af5-6b2e', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '4', 'host:8531:2:5e229af5-6b2e', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '5', 'host:8531:2:5e229af5-6b2e', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '2', 'host:8531:2:5e229af5-6b2e', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '3', 'host:8531:2:5e229af5-6b2e', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '6', 'host:8531:2:5e229af5-6b2e', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '7', 'host:8531:2:5e229af5-6b2e', 1, 0, 10000, NULL),
+	('inbox/sagas/replies', '1', 'host:8531:13:5e229af5-6b2e', 2, 1798475744954, 10000, NULL),
+	('inbox/sagas/replies', '2', 'host:8531:13:5e229af5-6b2e', 2, 1798475744954, 10000, NULL),
+	('inbox/billing/orders/members', 'host:8531:11:5e229af5-6b2e', 'host:8531:11:5e229af5-6b2e', 1, 1798475744924, 10000, NULL),
+	('inbox/billing/orders', '0', 'host:8531:11:5e229af5-6b2e', 2, 1798475744953, 10000, NULL),
+	('inbox/billing/orders', '1', 'host:8531:11:5e229af5-6b2e', 2, 1798475744953, 10000, NULL),
+	('inbox/billing/orders', '2', 'host:8531:11:5e229af5-6b2e', 2, 1798475744953, 10000, NULL),
+	('inbox/billing/orders', '3', 'host:8531:11:5e229af5-6b2e', 2, 1798475744953, 10000, NULL),
+	('inbox/billing/orders', '4', 'host:8531:11:5e229af5-6b2e', 2, 1798475744953, 10000, NULL),
+	('inbox/billing/orders', '5', 'host:8531:11:5e229af5-6b2e', 2, 1798475744953, 10000, NULL),
+	('inbox/billing/orders', '6', 'host:8531:11:5e229af5-6b2e', 2, 1798475744953, 10000, NULL),
+	('inbox/billing/orders', '7', 'host:8531:11:5e229af5-6b2e', 2, 1798475744953, 10000, NULL),
+	('inbox/sagas/replies/members', 'host:8531:13:5e229af5-6b2e', 'host:8531:13:5e229af5-6b2e', 1, 1798475744932, 10000, NULL),
+	('inbox/sagas/replies', '3', 'host:8531:13:5e229af5-6b2e', 2, 1798475744954, 10000, NULL),
+	('inbox/sagas/replies', '4', 'host:8531:13:5e229af5-6b2e', 2, 1798475744954, 10000, NULL),
+	('inbox/sagas/replies', '5', 'host:8531:13:5e229af5-6b2e', 2, 1798475744954, 10000, NULL),
+	('inbox/sagas/replies', '6', 'host:8531:13:5e229af5-6b2e', 2, 1798475744954, 10000, NULL),
+	('inbox/sagas/replies', '7', 'host:8531:13:5e229af5-6b2e', 2, 1798475744954, 10000, NULL),
+	('inbox/kitchen/tickets', '0', 'host:8531:12:5e229af5-6b2e', 2, 1798475744950, 10000, NULL),
+	('inbox/kitchen/tickets', '1', 'host:8531:12:5e229af5-6b2e', 2, 1798475744950, 10000, NULL),
+	('inbox/kitchen/tickets', '2', 'host:8531:12:5e229af5-6b2e', 2, 1798475744950, 10000, NULL),
+	('inbox/kitchen/tickets', '3', 'host:8531:12:5e229af5-6b2e', 2, 1798475744950, 10000, NULL),
+	('inbox/kitchen/tickets', '4', 'host:8531:12:5e229af5-6b2e', 2, 1798475744950, 10000, NULL),
+	('inbox/kitchen/tickets', '5', 'host:8531:12:5e229af5-6b2e', 2, 1798475744950, 10000, NULL),
+	('inbox/kitchen/tickets', '6', 'host:8531:12:5e229af5-6b2e', 2, 1798475744950, 10000, NULL),
+	('inbox/kitchen/tickets', '7', 'host:8531:12:5e229af5-6b2e', 2, 1798475744950, 10000, NULL),
+	('drained', 'inbox/billing/orders', 'drain', 1, 1798475734640, 600000, NULL),
+	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798475734640, 600000, NULL),
+	('drained', 'inbox/sagas/replies', 'drain', 1, 1798475734640, 600000, NULL),
+	('drained', 'saga/checkout', 'drain', 1, 1798475734640, 600000, NULL),
+	('drained', 'saga/child', 'drain', 1, 1798475734640, 600000, NULL),
+	('drained', 'saga/index', 'drain', 1, 1798475734640, 600000, NULL),
+	('drained', 'saga/report', 'drain', 1, 1798475734640, 600000, NULL),
+	('drained', 'schedule/report', 'drain', 1, 1798475734640, 600000, NULL),
+	('saga-runners/members', 'host:8531:9:5e229af5-6b2e', 'host:8531:9:5e229af5-6b2e', 1, 1798475744894, 10000, NULL),
+	('outbox/default/members', 'host:8531:10:5e229af5-6b2e', 'host:8531:10:5e229af5-6b2e', 1, 1798475744923, 10000, NULL),
+	('inbox/kitchen/tickets/members', 'host:8531:12:5e229af5-6b2e', 'host:8531:12:5e229af5-6b2e', 1, 1798475744926, 10000, NULL),
+	('outbox/default', 'mover', 'host:8531:10:5e229af5-6b2e', 1, 1798475744959, 10000, NULL);
 INSERT INTO holdfast.holdfast_lock VALUES
-	('import', 1798473726848000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:11153:8:4c758e66-1553/1", "leftMs": 5000}]', 1798473726848);
+	('import', 1798475734781000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:8531:8:5e229af5-6b2e/1", "leftMs": 5000}]', 1798475734781);
 INSERT INTO holdfast.holdfast_outbox VALUES
-	('replica', 6, 0, 7, 1798473727126, '42206d84-7458-4608-bd00-38d52e247b2f', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2bd633c8a-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798473727114001]],"alive":[["berlin",1798473727114001,{"at":"01a2bd633c8a-0000-berlin","value":"soup"}]]}}', NULL),
-	('default', 9, 1, 8, 1798473727126, 'bbab7036-98ac-4ca1-b853-ad05f627a494', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
+	('replica', 6, 0, 7, 1798475735246, '1aa45131-8f8a-45e9-b3d7-fd7bff7e748c', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2bd81e0b6-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798475735222001]],"alive":[["berlin",1798475735222001,{"at":"01a2bd81e0b6-0000-berlin","value":"soup"}]]}}', NULL),
+	('default', 9, 1, 8, 1798475735250, 'd2e57b8f-3d1a-4381-b69c-8d9983f3d2ab', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_outbox_floor VALUES
-	('default', 2, '1798473724.77061 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
+	('default', 2, '1798475731.91404 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
 INSERT INTO holdfast.holdfast_outbox_later VALUES
-	(1, 'default', 13, 1798560125992, 1798473725992, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
+	(1, 'default', 13, 1798562133347, 1798475733347, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_queue_group VALUES
-	(49085568571679, 'orders', 'mail', 8),
-	(121295826572969, 'orders', 'billing', 8),
-	(106679099959965, 'replies', 'sagas', 8),
-	(80236457676505, 'tickets', 'kitchen', 8);
+	(131375709170941, 'orders', 'mail', 8),
+	(131412727745796, 'orders', 'billing', 8),
+	(34647793154618, 'replies', 'sagas', 8),
+	(35501130570839, 'tickets', 'kitchen', 8);
 INSERT INTO holdfast.holdfast_queue_head VALUES
 	(1, 6, NULL);
 INSERT INTO holdfast.holdfast_queue_message VALUES
-	(0, 1798473725976, 1798473726106, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
-	(1, 1798473725984, 1798473726106, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
-	(2, 1798473725987, 1798473726106, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
-	(3, 1798473725989, 1798473726106, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
-	(4, 1798473726510, 1798473726515, 11, 0, 'tickets', 'asking~qrt7urp2o/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~qrt7urp2o","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
-	(5, 1798473726511, 1798473726515, 15, 0, 'tickets', 'cancelled~ozmcl6xjs/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~ozmcl6xjs","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+	(0, 1798475733330, 1798475733513, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
+	(1, 1798475733334, 1798475733513, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
+	(2, 1798475733339, 1798475733513, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
+	(3, 1798475733341, 1798475733513, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
+	(4, 1798475734128, 1798475734218, 15, 0, 'tickets', 'cancelled~vdz9l48to/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~vdz9l48to","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
+	(5, 1798475734128, 1798475734218, 11, 0, 'tickets', 'asking~10sriu11hp/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~10sriu11hp","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 INSERT INTO holdfast.holdfast_queue_pending VALUES
-	(49085568571679, 0, 1798473726106, 5),
-	(49085568571679, 1, 1798473726106, 7),
-	(49085568571679, 2, 1798473726106, 1),
-	(49085568571679, 3, 1798473726106, 1);
+	(131375709170941, 0, 1798475733513, 5),
+	(131375709170941, 1, 1798475733513, 7),
+	(131375709170941, 2, 1798475733513, 1),
+	(131375709170941, 3, 1798475733513, 1);
 INSERT INTO holdfast.holdfast_queue_topic VALUES
 	('orders', 0, 0),
 	('replies', 0, 0),
@@ -784,89 +784,89 @@ INSERT INTO holdfast.holdfast_queue_topic VALUES
 INSERT INTO holdfast.holdfast_replica_member VALUES
 	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_replica_record VALUES
-	('cart', 'ada', '[["berlin",1798473727114001]]', '[["berlin",1798473727114001,{"at":"01a2bd633c8a-0000-berlin","value":"soup"}]]', 0, 18, 184303265672, 1798473727117, 0);
+	('cart', 'ada', '[["berlin",1798475735222001]]', '[["berlin",1798475735222001,{"at":"01a2bd81e0b6-0000-berlin","value":"soup"}]]', 0, 20686664205384, 262882487282918, 1798475735226, 0);
 INSERT INTO holdfast.holdfast_saga VALUES
-	(57915952687353, 1798473726034, NULL, NULL, 315360000000, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798560126034, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(160342090529783, 1798473726041, NULL, NULL, 2592000000, 0, 0, 'ade2325b-7750-4a9d-8f36-0fe438a4731e', 'index', NULL, NULL, '', 'page', NULL, 'hBSe1SrjMv-5LVbU', '"last"', NULL, NULL, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798560126046, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(202235946282268, 1798473726006, NULL, NULL, 315360000000, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798560126370, 1, 'host:11153:3:4c758e66-1553', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(105769009838575, 1798473726011, NULL, NULL, 315360000000, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:11153:3:4c758e66-1553', NULL, NULL, 'running', NULL, 'saga "parent/child"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(203498147010826, 1798473726014, NULL, NULL, 315360000000, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:11153:3:4c758e66-1553', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(86527153195464, 1798473726360, NULL, 105769009838575, 315360000000, 0, 0, 'parent/child', 'child', 'parent', NULL, NULL, NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798560126514, 1, 'host:11153:3:4c758e66-1553', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(181218341515434, 1798473726017, NULL, NULL, 315360000000, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:11153:3:4c758e66-1553', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(75528291656112, 1798473726019, NULL, NULL, 315360000000, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:11153:3:4c758e66-1553', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(70498033923160, 1798473726022, NULL, NULL, 315360000000, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:11153:3:4c758e66-1553', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(50601985610145, 1798473725999, NULL, NULL, 315360000000, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:11153:3:4c758e66-1553', NULL, 1798473726588, 'completed', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(23320342753459, 1798473726031, NULL, NULL, 315360000000, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:11153:3:4c758e66-1553', NULL, NULL, 'stuck', NULL, '{"group":"ad87ef1434","headline":"compensate of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"compensate of step \"reserve\"","position":"0","phase":"compensate"}', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(9566735215995, 1798473726024, NULL, NULL, 315360000000, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798473726948, 2, 'host:11153:9:4c758e66-1553', 1, NULL, 'running', NULL, 'retry of do "charge"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(208005399330977, 1798473726027, NULL, NULL, 315360000000, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798473726948, 2, 'host:11153:9:4c758e66-1553', 1, NULL, 'compensating', NULL, 'retry of compensate "reserve"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(171282720663943, 1798473727110, NULL, NULL, 315360000000, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798473727110, 1, 'host:11153:9:4c758e66-1553', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(257796205499938, 1798473727121, NULL, NULL, 315360000000, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798473727121, 1, 'host:11153:9:4c758e66-1553', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT);
+	(23434534890692, 1798475733392, NULL, NULL, 315360000000, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798562133392, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(249387316842856, 1798475733395, NULL, NULL, 2592000000, 0, 0, '2a135eda-e80e-44be-8b47-68ea5ef9849b', 'index', NULL, NULL, '', 'page', NULL, 'hBSe1SrjMv-5LVbU', '"last"', NULL, NULL, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798562133404, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(122703948471857, 1798475733362, NULL, NULL, 315360000000, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798562133872, 1, 'host:8531:3:5e229af5-6b2e', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(177430854217416, 1798475733370, NULL, NULL, 315360000000, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:8531:3:5e229af5-6b2e', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(227079107549413, 1798475733366, NULL, NULL, 315360000000, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:8531:3:5e229af5-6b2e', NULL, NULL, 'running', NULL, 'saga "parent/child"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(54855029064976, 1798475733372, NULL, NULL, 315360000000, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:8531:3:5e229af5-6b2e', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(21301409437148, 1798475733960, NULL, 227079107549413, 315360000000, 0, 0, 'parent/child', 'child', 'parent', NULL, NULL, NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798562134111, 1, 'host:8531:3:5e229af5-6b2e', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(88549908311724, 1798475733379, NULL, NULL, 315360000000, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:8531:3:5e229af5-6b2e', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(103814065214413, 1798475733373, NULL, NULL, 315360000000, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:8531:3:5e229af5-6b2e', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(225228274761745, 1798475733359, NULL, NULL, 315360000000, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:8531:3:5e229af5-6b2e', NULL, 1798475734401, 'completed', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(29014819925334, 1798475733390, NULL, NULL, 315360000000, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:8531:3:5e229af5-6b2e', NULL, NULL, 'stuck', NULL, '{"group":"ad87ef1434","headline":"compensate of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"compensate of step \"reserve\"","position":"0","phase":"compensate"}', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(5987155255150, 1798475733380, NULL, NULL, 315360000000, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798475734949, 2, 'host:8531:9:5e229af5-6b2e', 1, NULL, 'running', NULL, 'retry of do "charge"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(135956193756108, 1798475733382, NULL, NULL, 315360000000, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798475734949, 2, 'host:8531:9:5e229af5-6b2e', 1, NULL, 'compensating', NULL, 'retry of compensate "reserve"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(202414619485573, 1798475735219, NULL, NULL, 315360000000, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798475735219, 1, 'host:8531:9:5e229af5-6b2e', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(79213090198517, 1798475735231, NULL, NULL, 315360000000, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798475735231, 1, 'host:8531:9:5e229af5-6b2e', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT);
 INSERT INTO holdfast.holdfast_saga_call VALUES
-	(50601985610145, 1798473726242, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798473726327, NULL),
-	(202235946282268, 1798473726242, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798473726332, NULL),
-	(105769009838575, 1798473726242, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798473726333, NULL),
-	(203498147010826, 1798473726242, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798473726339, NULL),
-	(50601985610145, 1798473726346, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798473726368, NULL),
-	(202235946282268, 1798473726348, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798473726368, NULL),
-	(105769009838575, 1798473726350, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798473726368, NULL),
-	(202235946282268, 1798473726370, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, 1798560126370, 1798473726370, NULL),
-	(105769009838575, 1798473726371, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL),
-	(203498147010826, 1798473726365, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798473726395, NULL),
-	(181218341515434, 1798473726242, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798473726489, NULL),
-	(75528291656112, 1798473726242, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798473726490, NULL),
-	(70498033923160, 1798473726242, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798473726499, NULL),
-	(9566735215995, 1798473726242, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798473726503, NULL),
-	(181218341515434, 1798473726508, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798473726532, NULL),
-	(75528291656112, 1798473726511, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798473726532, NULL),
-	(75528291656112, 1798473726535, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL),
-	(70498033923160, 1798473726535, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL),
-	(86527153195464, 1798473726514, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, 1798560126514, 1798473726514, NULL),
-	(70498033923160, 1798473726513, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798473726532, NULL),
-	(9566735215995, 1798473726519, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', 1798536722931, NULL, NULL),
-	(23320342753459, 1798473726242, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798473726577, NULL),
-	(50601985610145, 1798473726371, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, 1798473726582, NULL),
-	(208005399330977, 1798473726242, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', 1798542749532, 1798473726573, NULL),
-	(208005399330977, 1798473726577, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798473726592, NULL),
-	(208005399330977, 1798473726594, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, 1798473726594, NULL),
-	(23320342753459, 1798473726584, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798473726584, NULL),
-	(23320342753459, 1798473726584, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, 1798473726584, NULL),
-	(171282720663943, 1798473727111, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798473727116, NULL),
-	(171282720663943, 1798473727119, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL);
+	(225228274761745, 1798475733721, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798475733747, NULL),
+	(122703948471857, 1798475733721, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798475733747, NULL),
+	(177430854217416, 1798475733721, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798475733751, NULL),
+	(227079107549413, 1798475733721, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798475733752, NULL),
+	(54855029064976, 1798475733721, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798475733895, NULL),
+	(225228274761745, 1798475733792, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798475733871, NULL),
+	(122703948471857, 1798475733799, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798475733871, NULL),
+	(122703948471857, 1798475733872, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, 1798562133872, 1798475733872, NULL),
+	(177430854217416, 1798475733834, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798475733913, NULL),
+	(227079107549413, 1798475733846, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798475733913, NULL),
+	(227079107549413, 1798475733918, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL),
+	(103814065214413, 1798475733721, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798475733945, NULL),
+	(88549908311724, 1798475733721, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798475734087, NULL),
+	(5987155255150, 1798475733721, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798475734089, NULL),
+	(54855029064976, 1798475733926, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798475734081, NULL),
+	(103814065214413, 1798475733973, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798475734166, NULL),
+	(21301409437148, 1798475734111, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, 1798562134111, 1798475734111, NULL),
+	(5987155255150, 1798475734125, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', 1798520426470, NULL, NULL),
+	(88549908311724, 1798475734123, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798475734149, NULL),
+	(88549908311724, 1798475734154, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL),
+	(103814065214413, 1798475734176, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL),
+	(135956193756108, 1798475734281, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798475734303, NULL),
+	(135956193756108, 1798475734304, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, 1798475734304, NULL),
+	(29014819925334, 1798475734333, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798475734380, NULL),
+	(29014819925334, 1798475734380, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, 1798475734380, NULL),
+	(135956193756108, 1798475733721, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', 1798555057608, 1798475734267, NULL),
+	(202414619485573, 1798475735219, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798475735239, NULL),
+	(29014819925334, 1798475733721, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798475734298, NULL),
+	(225228274761745, 1798475733872, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, 1798475734377, NULL),
+	(202414619485573, 1798475735241, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_saga_runner VALUES
 	('checkout', ''),
 	('child', ''),
 	('index', ''),
 	('report', ''),
-	('checkout', 'host:11153:9:4c758e66-1553'),
-	('child', 'host:11153:9:4c758e66-1553'),
-	('index', 'host:11153:9:4c758e66-1553'),
-	('report', 'host:11153:9:4c758e66-1553');
+	('checkout', 'host:8531:9:5e229af5-6b2e'),
+	('child', 'host:8531:9:5e229af5-6b2e'),
+	('index', 'host:8531:9:5e229af5-6b2e'),
+	('report', 'host:8531:9:5e229af5-6b2e');
 INSERT INTO holdfast.holdfast_saga_schedule VALUES
-	('report', 1798473726107, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:11153:9:4c758e66-1553","isFunction":true}]', NULL, NULL);
+	('report', 1798475733530, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:8531:9:5e229af5-6b2e","isFunction":true}]', NULL, NULL);
 INSERT INTO holdfast.holdfast_saga_signal VALUES
-	(1798473727122667, 'signalled', 181218341515434, 'checkout', 'approved', '19df4ee7-445b-4b95-86d1-11d38f31135e', 'null', 1798473727123, NULL),
-	(1798473727124050, 'cancelled', 70498033923160, 'checkout', '/cancel', '4eb63b7d-14df-4079-a14b-8e1c8ed17207', NULL, 1798473727124, NULL);
+	(1798475735234264, 'signalled', 54855029064976, 'checkout', 'approved', '419c3bed-0d7d-466d-a7d7-e7246a94fc52', 'null', 1798475735234, NULL),
+	(1798475735235674, 'cancelled', 88549908311724, 'checkout', '/cancel', 'd626b5d6-6a31-40cf-b65b-880aedbab456', NULL, 1798475735236, NULL);
 INSERT INTO holdfast.holdfast_schema VALUES
 	(1, 1, 1);
 INSERT INTO public.effect VALUES
 	('request', ''),
 	('completed reserve', ''),
 	('sleeping reserve', ''),
-	('parent reserve', ''),
 	('waiting reserve', ''),
+	('parent reserve', ''),
 	('signalled reserve', ''),
 	('asking reserve', ''),
-	('cancelled reserve', ''),
 	('retrying reserve', ''),
+	('cancelled reserve', ''),
 	('compensating reserve', ''),
 	('stuck reserve', ''),
 	('completed ship', ''),
 	('billing handled', ''),
-	('cancelled cook', '["replies","cancelled~ozmcl6xjs","cook"]'),
-	('asking cook', '["replies","asking~qrt7urp2o","cook"]'),
+	('cancelled cook', '["replies","cancelled~vdz9l48to","cook"]'),
+	('asking cook', '["replies","asking~10sriu11hp","cook"]'),
 	('crashed reserve', ''),
-	('given', '{"key":"03045cc2-71a2-8d8a-95f5-3f26c54f49b1","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NDczNzI3MTE0MDAxXV0","id":"7825488622542424286","token":"1798473726848000"}');
-SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798473724787037, true);
+	('given', '{"key":"28830560-9a13-81ac-9737-7983812d9fa4","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NDc1NzM1MjIyMDAxXV0","id":"7825488622542424286","token":"1798475734781000"}');
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798475731930459, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_later_id_seq', 1, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_sequence_seq', 8, true);
 ALTER TABLE ONLY holdfast.holdfast_audit
@@ -974,8 +974,8 @@ CREATE INDEX holdfast_replica_conflict_expiry ON holdfast.holdfast_replica_confl
 CREATE INDEX holdfast_replica_conflict_key ON holdfast.holdfast_replica_conflict USING btree (record_key, at_ms, id);
 CREATE INDEX holdfast_replica_conflict_of ON holdfast.holdfast_replica_conflict USING btree (collection, at_ms, id);
 CREATE UNIQUE INDEX holdfast_replica_member_self ON holdfast.holdfast_replica_member USING btree (is_self) WHERE (is_self = 1);
-CREATE INDEX holdfast_replica_record_bucket ON holdfast.holdfast_replica_record USING btree (bucket, collection, record_key, digest);
 CREATE INDEX holdfast_replica_record_dead ON holdfast.holdfast_replica_record USING btree (((changed_at_ms + retention_ms))) WHERE (dead = 1);
+CREATE INDEX holdfast_replica_record_hash ON holdfast.holdfast_replica_record USING btree (key_hash, digest);
 CREATE INDEX holdfast_saga_cause ON holdfast.holdfast_saga USING btree (name, cause, started_at_ms, id) WHERE (cause IS NOT NULL);
 CREATE INDEX holdfast_saga_deadline ON holdfast.holdfast_saga USING btree (name, deadline_at_ms) WHERE ((deadline_at_ms IS NOT NULL) AND (poll_at_ms IS NOT NULL) AND (cancel = 0));
 CREATE UNIQUE INDEX holdfast_saga_debounce ON holdfast.holdfast_saga USING btree (name, debounce_key, NULLIF(begun, 1)) WHERE ((debounce_key IS NOT NULL) AND (ended_at_ms IS NULL));

@@ -10,6 +10,7 @@ export {
 export type { Conflict } from '../../replication/replica/conflicts.ts'
 export { handlePeerRequest } from '../../replication/replica/http/answer-peer.ts'
 export { httpPeer } from '../../replication/replica/http/http-peer.ts'
+export type { ListedRecord, ListRecordsOptions, RecordPage } from '../../replication/replica/list.ts'
 export type { PeerLink, PeerRequest } from '../../replication/replica/peer-link.ts'
 export type { MergeFunction, MergePolicy, RecordVersion } from '../../replication/replica/policy.ts'
 export type { FoundRecord, ReadOptions } from '../../replication/replica/read.ts'
@@ -18,3 +19,4 @@ export type { ReplicationOptions } from '../../replication/replica/replication-o
 export type { ReplicaStatus, Staleness } from '../../replication/replica/status.ts'
 export type { Change, WriteOptions } from '../../replication/replica/write.ts'
 export { createReplica, type RecordReplica, type ReplicationDefinition } from '../replica.ts'
+export type { ChangesTopic, RecordChanged } from '../replica-changes.ts'

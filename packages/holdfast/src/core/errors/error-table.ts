@@ -596,7 +596,7 @@ const replicaErrors = {
   },
   REPLICA_PEER_UNAVAILABLE: {
     outcome: 'not-applied',
-    message: (d: { readonly peer: string }) => `could not pull from peer "${d.peer}"`,
+    message: (d: { readonly peer: string }) => `could not exchange records with peer "${d.peer}"`,
     cause: 'A request to a peer failed, or another replica responded at its address.',
     remedy: 'Check the peer and the network. A running replica retries the pull.',
   },

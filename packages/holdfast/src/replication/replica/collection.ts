@@ -12,14 +12,15 @@ import type { StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
 import { isMergeable, type MergePolicy } from './policy.ts'
 import { CONFLICT_RETENTION_MS } from './tables.ts'
 
-/** The options of one collection. Use the same options at every member, or their reads can differ. */
+/** The options of one collection. Use the same `merge` at every member, or their reads can differ. */
 // biome-ignore lint/suspicious/noExplicitAny: the default must accept collections of every value type
 export interface CollectionOptions<T = any> {
   /** How concurrent versions of a record are read. */
   readonly merge: MergePolicy<T>
   /**
-   * Validates local and received values. Do not set this for a `Mergeable`, which checks its own states.
-   * Default: no validation.
+   * Works like the schema of an event: a write checks the value's JSON, and a read returns the schema's output.
+   * A `Date` becomes a string, so its schema must accept a string, as `z.coerce.date()` does. Do not set this for
+   * a `Mergeable`, which checks its own states. Default: no validation.
    */
   readonly schema?: StandardSchemaV1<unknown, T>
   /**
@@ -28,6 +29,8 @@ export interface CollectionOptions<T = any> {
    * `Mergeable`, and otherwise `refuse`. If the record was deleted, such a write is always rejected.
    */
   readonly onStale?: 'refuse' | 'sibling'
+  /** Publishes an event for each local or merged change. `replica.changes` returns the topic. Default false. */
+  readonly changes?: boolean
   /** Whether conflicts are logged. Default: false for a `Mergeable`, true for all other policies. */
   readonly logConflicts?: boolean
   /** How long a logged conflict is kept. Default: 30 days. */
@@ -47,6 +50,13 @@ export type ValueOf<C extends Collections, Name extends string> = Name extends k
     ? T
     : unknown
   : unknown
+
+/** The type of the values that a write to the collection `Name` accepts: the input of its schema, if it has one. */
+export type WrittenValueOf<C extends Collections, Name extends keyof C & string> = C[Name] extends {
+  readonly schema: StandardSchemaV1<infer Input, unknown>
+}
+  ? Input
+  : ValueOf<C, Name>
 
 export interface Collection extends Required<Omit<CollectionOptions, 'schema'>> {
   readonly name: string
@@ -69,6 +79,7 @@ export function resolveCollection(name: string, given: v.InferOutput<typeof Coll
     name,
     merge: given.merge,
     schema: given.schema,
+    changes: given.changes,
     onStale:
       given.onStale ?? (given.merge === 'multi-value' || isMergeable(given.merge) ? 'sibling' : 'refuse'),
     logConflicts: given.logConflicts ?? !isMergeable(given.merge),
@@ -85,6 +96,7 @@ export const CollectionOptions = v.pipe(
         valueThat<StandardSchemaV1>('a Standard Schema', (value) => isSchema('schema', value) === true),
       ),
       onStale: v.optional(oneOf('refuse', 'sibling')),
+      changes: v.optional(flag, false),
       logConflicts: v.optional(flag),
       conflictRetentionMs: v.optional(lifetimeMs, CONFLICT_RETENTION_MS),
       maxSiblings: v.optional(count(1, 1_000), 16),

@@ -6,7 +6,8 @@ import { abortSignal, count, durationMs, resolveOptions } from '../../core/valid
 import { sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import type { ReplicaId } from '../crdt/index.ts'
-import { readPeers, readStoreNow } from './members.ts'
+import { isIdentified, readPeers, readStoreNow } from './members.ts'
+import { askPeer, type PeerLink, type PeerRoute } from './peer-link.ts'
 import { hasReceived } from './read.ts'
 import { loadRecord } from './record-rows.ts'
 import { recordState } from './record-state.ts'
@@ -39,16 +40,18 @@ export async function insertAck(
 }
 
 /**
- * Waits until enough members have acknowledged the change or have pulled it. Returns their names. Call it
- * after COMMIT.
+ * Sends the record over `links`, and waits until enough members have stored, acknowledged or pulled the change.
+ * Returns their names. Call it after COMMIT.
  * @throws REPLICA_NOT_CONFIRMED, outcome `unknown`
  */
 export async function waitForMembers(
   store: Store,
-  { id, members }: ResolvedReplica,
+  options: ResolvedReplica,
+  links: Readonly<Record<ReplicaId, PeerLink>>,
   change: Change,
   given: ConfirmOptions,
 ): Promise<readonly ReplicaId[]> {
+  const { id, members } = options
   checkArguments(
     'replica.confirmed',
     typeof change?.id === 'string' || `change must be the result of a write, got ${show(change)}`,
@@ -58,24 +61,61 @@ export async function waitForMembers(
   throwIfAborted(signal)
   const { clock } = store
   const endMs = clock.monotonic() + timeoutMs
+  await isIdentified(store, options) // throws for another set
   const committedBeforeMs = await readStoreNow(store)
-  for (let pauseMs = POLL_MIN_MS; ; pauseMs = Math.min(pauseMs * 1.5, POLL_MAX_MS)) {
-    const known = await membersWith(store, change, committedBeforeMs)
-    const confirmedBy = (await isStillStored(store, change))
-      ? members.filter((member) => member === id || known.has(member))
-      : []
-    if (confirmedBy.length >= writtenBy) return confirmedBy
-    const leftMs = endMs - clock.monotonic()
-    const details = { members: confirmedBy, wanted: writtenBy, waitedMs: Math.round(timeoutMs - leftMs) }
-    if (leftMs <= 0) throw new HoldfastError('REPLICA_NOT_CONFIRMED', details)
-    try {
-      await clock.sleep(Math.min(pauseMs, leftMs), signal)
-    } catch (cause) {
-      throw new HoldfastError('REPLICA_NOT_CONFIRMED', details, { cause })
+  const ended = new AbortController()
+  const pushes = Object.entries(writtenBy > 1 ? links : {}).map(([peer, link]) =>
+    startPush(store, { options, peer, link, signal: ended.signal }, change),
+  )
+  try {
+    for (let pauseMs = POLL_MIN_MS; ; pauseMs = Math.min(pauseMs * 1.5, POLL_MAX_MS)) {
+      const known = await membersWith(store, change, committedBeforeMs)
+      for (const { peer, isStored } of pushes) if (isStored) known.add(peer)
+      const confirmedBy = (await isStillStored(store, change))
+        ? members.filter((member) => member === id || known.has(member))
+        : []
+      if (confirmedBy.length >= writtenBy) return confirmedBy
+      const leftMs = endMs - clock.monotonic()
+      const details = { members: confirmedBy, wanted: writtenBy, waitedMs: Math.round(timeoutMs - leftMs) }
+      const failed = pushes.find(({ peer, error }) => error !== undefined && !known.has(peer))
+      if (leftMs <= 0)
+        throw new HoldfastError('REPLICA_NOT_CONFIRMED', details, failed && { cause: failed.error })
+      await clock.sleep(Math.min(pauseMs, leftMs), signal).catch((cause) => {
+        throw new HoldfastError('REPLICA_NOT_CONFIRMED', details, { cause })
+      })
     }
+  } finally {
+    ended.abort()
   }
 }
 
+/** Sends the record to one peer until the peer has stored it, or the route's signal aborts. */
+function startPush(store: Store, route: PeerRoute, change: Change) {
+  const push = { peer: route.peer, isStored: false, error: undefined as unknown }
+  async function repeat(): Promise<void> {
+    while (!push.isStored && !route.signal.aborted) {
+      try {
+        push.isStored = await pushRecord(store, route, change)
+      } catch (error) {
+        push.error = error
+      }
+      if (!push.isStored) await store.clock.sleep(PUSH_RETRY_DELAY_MS, route.signal).catch(() => {})
+    }
+  }
+  void repeat()
+  return push
+}
+
+async function pushRecord(store: Store, route: PeerRoute, change: Change): Promise<boolean> {
+  const atMs = Math.floor(store.clock.now())
+  const state = await loadRecord(store, change)
+  if (state === undefined || !(await hasReceived(store, change, state, change.context))) return false
+  const { collection, key } = change
+  return (await askPeer(route, { ask: 'merge', record: [collection, key, recordState.encode(state)], atMs }))
+    .isStored
+}
+
+const PUSH_RETRY_DELAY_MS = 500
 const POLL_MIN_MS = 4
 const POLL_MAX_MS = 100
 
@@ -84,7 +124,7 @@ async function isStillStored(store: Store, change: Change): Promise<boolean> {
   return hasReceived(store, change, (await loadRecord(store, change)) ?? recordState.empty, change.context)
 }
 
-async function membersWith(store: Store, change: Change, sinceMs: number): Promise<ReadonlySet<ReplicaId>> {
+async function membersWith(store: Store, change: Change, sinceMs: number): Promise<Set<ReplicaId>> {
   const acks = await store.read<{ replica: string }>(
     sql`select replica from ${store.table('replica_ack')} where change_id = ${change.id}`,
   )

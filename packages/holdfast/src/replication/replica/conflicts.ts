@@ -7,8 +7,9 @@ import { count, resolveOptions, text } from '../../core/validation/option-schema
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import type { Collection } from './collection.ts'
-import { encodeRecordValue, nameOfPolicy, type Reading, readRecord } from './policy.ts'
+import { encodeRecordValue, nameOfPolicy, readRecord } from './policy.ts'
 import type { RecordId, RecordState } from './record-state.ts'
+import { readValue } from './values.ts'
 
 /** One of the concurrent versions in a conflict, as it was written. */
 export interface ConflictSide {
@@ -39,11 +40,11 @@ export interface Conflict extends RecordId {
   readonly decision: ConflictDecision
 }
 
-export function describeConflict(
+export async function describeConflict(
   record: RecordId,
   state: RecordState,
-  { merge }: Collection,
-): Omit<Conflict, 'atMs'> {
+  collection: Collection,
+): Promise<Omit<Conflict, 'atMs'>> {
   const dots = state.alive.map(({ replica, count }) => [replica, count])
   const sides = state.alive.map(({ replica, count, value }) => ({
     replica,
@@ -55,19 +56,31 @@ export function describeConflict(
     .update(canonicalJson([record.collection, record.key, dots]))
     .digest('hex') // base64url could start with a hyphen, which the CLI would read as an option
     .slice(0, 16)
-  return { ...record, id, policy: nameOfPolicy(merge), sides, decision: decideConflict(state, merge) }
+  return {
+    ...record,
+    id,
+    policy: nameOfPolicy(collection.merge),
+    sides,
+    decision: await decideConflict(state, collection),
+  }
 }
 
-function decideConflict(state: RecordState, policy: Collection['merge']): ConflictDecision {
-  let reading: Reading
+/** Never throws, because a record that cannot be read must still be stored. */
+async function decideConflict(state: RecordState, collection: Collection): Promise<ConflictDecision> {
+  const { merge } = collection
   try {
-    reading = readRecord(state, policy)
+    // The log shows values as they were written. Only a merge function needs the output of the schema.
+    const reading =
+      typeof merge === 'function' ? await readValue(collection, state) : readRecord(state, merge)
+    if (!reading.exists) return { kind: 'deleted' }
+    if (reading.values.length > 1) return { kind: 'siblings', values: reading.values }
+    const decision = { kind: 'value', value: encodeRecordValue(merge, reading.value) }
+    return JSON.parse(
+      JSON.stringify(decision, (_, value) => (typeof value === 'bigint' ? String(value) : value)),
+    )
   } catch (error) {
     return { kind: 'failed', error: recordError(error) }
   }
-  if (!reading.exists) return { kind: 'deleted' }
-  if (reading.values.length > 1) return { kind: 'siblings', values: reading.values }
-  return { kind: 'value', value: encodeRecordValue(policy, reading.value) }
 }
 
 /** Logs a conflict. The same conflict is stored once, however often it arrives. */

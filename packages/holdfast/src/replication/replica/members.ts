@@ -1,6 +1,6 @@
 /** The SQL statements for the table `replica_member`. */
 
-import { HoldfastError } from '../../core/errors/errors.ts'
+import { checkArguments } from '../../core/validation/arguments.ts'
 import { FOREVER_MS } from '../../core/validation/option-schemas.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
@@ -27,13 +27,12 @@ const INSTANTS = ['heard_at_ms', 'pulled_at_ms', 'has_ours_at_ms'] as const
 type Instant = (typeof INSTANTS)[number]
 
 /**
- * Checks that this store belongs to the replica `id`. On first use, inserts the id and returns false. That
- * insert may be rolled back, so call this in every transaction until it returns true.
- * @throws CONFIG_INVALID if the store is another replica
+ * Checks that this store belongs to the replica. On first use, stores the replica's id and set.
+ * @throws CONFIG_INVALID if the store is another replica, or belongs to another set
  */
-export async function identify(tx: Transaction, { id, set, members }: Membership): Promise<boolean> {
-  const found = await readOwnId(tx)
-  if (found !== undefined) return assertSelf(found, id)
+export async function identify(tx: Transaction, membership: Membership): Promise<void> {
+  if (await isIdentified(tx, membership)) return
+  const { id, set, members } = membership
   const { dialect } = tx.store
   const table = tx.store.table('replica_member')
   // Without this lock, concurrent inserts of one id could conflict on the primary key instead.
@@ -49,8 +48,11 @@ export async function identify(tx: Transaction, { id, set, members }: Membership
       },
     ),
   )
-  assertSelf(await readOwnId(tx), id)
-  return false
+  checkArguments(
+    'createReplica',
+    (await isIdentified(tx, membership)) ||
+      `id "${id}" belongs to a peer of this store; each store needs its own id`,
+  )
 }
 
 const IDENTIFY_LOCK = 7165063410257822n
@@ -98,25 +100,24 @@ function usesBroker(column: unknown): boolean {
   return Number(column ?? 1) === 1
 }
 
-/** Returns the replica id of this store, or undefined if the store has not been used as a replica yet. */
-async function readOwnId(on: Store | Transaction): Promise<ReplicaId | undefined> {
+/**
+ * Returns false if the store has not been used as a replica yet.
+ * @throws CONFIG_INVALID if the store is another replica, or belongs to another set
+ */
+export async function isIdentified(on: Store | Transaction, { id, set }: Membership): Promise<boolean> {
   const store = 'store' in on ? on.store : on
-  const [row] = await on.query<{ replica: string }>(
-    sql`select replica from ${store.table('replica_member')} where is_self = 1`,
+  const statement = sql`select replica, settings from ${store.table('replica_member')} where is_self = 1`
+  const [row] = await ('store' in on ? on.query(statement) : on.read(statement))
+  if (row === undefined) return false
+  const storedSet = JSON.parse(String(row.settings)).set
+  checkArguments(
+    'createReplica',
+    storedSet === set ||
+      `this store belongs to the set "${storedSet}", so it cannot hold the set "${set}"; give each set its own database or schema`,
+    row.replica === id ||
+      `this store is replica "${row.replica}", not "${id}"; the id of a store cannot change`,
   )
-  return row?.replica
-}
-
-function assertSelf(found: string | undefined, id: ReplicaId): true {
-  if (found === id) return true
-  throw new HoldfastError('CONFIG_INVALID', {
-    subject: 'createReplica',
-    problems: [
-      found === undefined
-        ? `id "${id}" belongs to a peer of this store; each store needs its own id`
-        : `this store is replica "${found}", not "${id}"; the id of a store cannot change`,
-    ],
-  })
+  return true
 }
 
 /** Returns the merged version vector of all pruned records, from the column `count_floor`. */

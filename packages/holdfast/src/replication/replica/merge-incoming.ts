@@ -1,25 +1,25 @@
-import { checkSchema } from '../../core/validation/standard-schema.ts'
 import { sql } from '../../store/sql/sql.ts'
-import type { Transaction } from '../../store/store.ts'
+import type { Store, Transaction } from '../../store/store.ts'
 import { checkDrift } from '../crdt/hybrid-clock.ts'
-import { decodeHlcTimestamp, type HlcTimestamp } from '../crdt/index.ts'
-import type { Collection } from './collection.ts'
+import { compareVectors, decodeHlcTimestamp, emptyVector, type VersionVector } from '../crdt/index.ts'
+import { afterChange, type ChangeSettings } from './after-change.ts'
 import { readFloors, storedMaxAgeMs } from './members.ts'
-import { decodeRecordValue } from './policy.ts'
 import { PRUNE_MARGIN_MS } from './prune.ts'
-import { changeRecord } from './record-rows.ts'
-import { mergeRecords, type RecordId, type RecordState, recordState } from './record-state.ts'
+import { changeRecord, loadRecord, loadRecords, type RecordChange, saveRecords } from './record-rows.ts'
+import { mergeRecords, type RecordId, type RecordState } from './record-state.ts'
 import type { ResolvedReplica } from './replica-options.ts'
-import { logNewConflict } from './write.ts'
+import { readValue } from './values.ts'
 
-interface IncomingState {
+export interface IncomingState {
   readonly record: RecordId
   readonly state: RecordState
   /**
    * A message older than `maxAgeMs` does not create a record, because the record may have been deleted and
    * pruned since the message was sent.
    */
-  readonly oldest?: { readonly at: HlcTimestamp; readonly maxAgeMs: number }
+  readonly sent?: { readonly atMs: number; readonly maxAgeMs?: number }
+  /** True for a deletion that this store has got in an earlier pull. */
+  readonly isPulledDeletion?: boolean
 }
 
 export type Merged =
@@ -29,50 +29,123 @@ export type Merged =
   /** The message is too old to create a record. A pull fetches the current state. */
   | { readonly kind: 'too-old' }
 
-export interface MergeSettings {
-  readonly options: ResolvedReplica
+export interface MergeSettings extends ChangeSettings {
   /** Called when this replica finds that it has lost some of its own writes, for example in a restore. */
   readonly onLostWrites: (record: RecordId) => void
 }
 
 /**
  * Merges another store's state of a record.
- * @throws CLOCK_DRIFT if a stamp is too far ahead; PAYLOAD_INVALID if a value is invalid for the collection
+ * @throws CLOCK_DRIFT if a stamp is too far ahead
  */
 export async function mergeIncoming(
   settings: MergeSettings,
   tx: Transaction,
   incoming: IncomingState,
 ): Promise<Merged> {
-  const { record, state: theirs } = incoming
-  const { options } = settings
-  // A member with newer code may send a collection that is not declared here yet. Its records are stored too.
-  const collection = options.collections.get(record.collection)
-  await checkVersions(tx, settings, collection, theirs)
-  let kind: Merged['kind'] = 'known'
-  let after: RecordState | undefined
-  const before = await changeRecord(tx, record, async (ours) => {
-    after = undefined
-    kind = 'known'
-    if (ours === undefined && (await isTooOld(tx, incoming))) {
-      kind = 'too-old'
-      return undefined
-    }
-    await detectLostWrites(settings, tx, record, { ours, theirs })
-    const merged = mergeRecords(ours ?? recordState.empty, theirs)
-    if (merged === ours) return undefined
-    kind = 'merged'
-    after = merged
-    return merged
+  checkStamps(settings.options, incoming, tx.store.clock.now())
+  let isOld = false
+  let change: MergedChange | undefined
+  await changeRecord(tx, incoming.record, async (ours) => {
+    isOld = ours === undefined && (await isTooOld(tx, incoming))
+    change = isOld ? undefined : planMerge(incoming, ours)
+    return change?.after
   })
-  if (after !== undefined) await logNewConflict(tx, collection, record, { before, after })
-  return { kind }
+  if (change === undefined) return { kind: isOld ? 'too-old' : 'known' }
+  await afterMerge(settings, tx, [change])
+  return { kind: 'merged' }
 }
 
-async function isTooOld(tx: Transaction, { oldest }: IncomingState): Promise<boolean> {
-  if (oldest === undefined) return false
-  const ageMs = tx.store.clock.now() - oldest.at.wallMs
-  if (ageMs > oldest.maxAgeMs) return true
+/**
+ * Merges a page of a pull, and returns the number of changed records. The caller has checked the stamps.
+ *
+ * One transaction merges all records that it can lock at once. If it waited for a row while it holds others, it
+ * could deadlock with the application. Each remaining record therefore gets its own transaction.
+ */
+export async function mergePage(
+  settings: MergeSettings,
+  store: Store,
+  page: readonly IncomingState[],
+  signal: AbortSignal,
+): Promise<number> {
+  const states = await loadRecords(
+    store,
+    page.map(({ record }) => record),
+  )
+  const floors = page.some(({ isPulledDeletion }) => isPulledDeletion) ? await readFloors(store) : emptyVector
+  const planned = page.flatMap((incoming, i) =>
+    states[i] === undefined && wasPruned(incoming, floors) ? [] : (planMerge(incoming, states[i]) ?? []),
+  )
+  if (planned.length === 0) return 0
+  const saved = await store.transaction((tx) => mergeUnlocked(settings, tx, planned), { signal })
+  const finished = new Set(saved.map(({ incoming }) => incoming))
+  let merged = saved.length
+  for (const { incoming } of planned) {
+    if (finished.has(incoming)) continue
+    // Usually, a pull from another peer has just merged the same state.
+    if (planMerge(incoming, await loadRecord(store, incoming.record)) === undefined) continue
+    const { kind } = await store.transaction((tx) => mergeIncoming(settings, tx, incoming), { signal })
+    if (kind === 'merged') merged++
+  }
+  return merged
+}
+
+interface MergedChange extends RecordChange {
+  readonly incoming: IncomingState
+}
+
+/** Returns undefined if the incoming state changes nothing. */
+function planMerge(incoming: IncomingState, before: RecordState | undefined): MergedChange | undefined {
+  const after = before === undefined ? incoming.state : mergeRecords(before, incoming.state)
+  return after === before ? undefined : { record: incoming.record, before, after, incoming }
+}
+
+/** The plans were made without locks, so each existing record is read and merged again. */
+async function mergeUnlocked(
+  settings: MergeSettings,
+  tx: Transaction,
+  planned: readonly MergedChange[],
+): Promise<MergedChange[]> {
+  const existing = planned.filter(({ before }) => before !== undefined)
+  const locked = await loadRecords(
+    tx,
+    existing.map(({ record }) => record),
+    { tryLock: true },
+  )
+  const saved = await saveRecords(tx, [
+    ...planned.filter(({ before }) => before === undefined),
+    ...existing.flatMap(({ incoming }, i) => (locked[i] && planMerge(incoming, locked[i])) ?? []),
+  ])
+  await afterMerge(settings, tx, saved)
+  return saved
+}
+
+/**
+ * A deletion is a write like any other, unless this store has had it and pruned it. Otherwise two members would
+ * keep restoring each other's pruned rows. The floors show whether a restore has lost it instead.
+ */
+function wasPruned({ isPulledDeletion, state }: IncomingState, floors: VersionVector): boolean {
+  return isPulledDeletion === true && ['before', 'equal'].includes(compareVectors(state.context, floors))
+}
+
+async function afterMerge(
+  settings: MergeSettings,
+  tx: Transaction,
+  changes: readonly MergedChange[],
+): Promise<void> {
+  for (const { record, before, after, incoming } of changes) {
+    const isConcurrent =
+      before !== undefined && compareVectors(before.context, incoming.state.context) === 'concurrent'
+    await afterChange(settings, tx, { record, before, after, isConcurrent })
+  }
+  await detectLostWrites(settings, tx, changes)
+  await warnOfUnreadable(settings.options, changes)
+}
+
+async function isTooOld(tx: Transaction, { sent }: IncomingState): Promise<boolean> {
+  if (sent === undefined) return false
+  const ageMs = tx.store.clock.now() - sent.atMs
+  if (ageMs > (sent.maxAgeMs ?? Infinity)) return true
   // A process that started later may have stored a shorter age. No tombstone goes within the margin.
   return (
     ageMs > PRUNE_MARGIN_MS / 2 &&
@@ -81,32 +154,48 @@ async function isTooOld(tx: Transaction, { oldest }: IncomingState): Promise<boo
   )
 }
 
-async function checkVersions(
-  tx: Transaction,
-  { options }: MergeSettings,
-  collection: Collection | undefined,
-  state: RecordState,
+/**
+ * Under `last-writer-wins`, a stamp from the future would win every conflict until its time has come. No other
+ * policy needs a clock.
+ * @throws CLOCK_DRIFT
+ */
+export function checkStamps(
+  { collections, maxDriftMs }: ResolvedReplica,
+  { record, state }: IncomingState,
+  nowMs: number,
+): void {
+  if (collections.get(record.collection)?.merge !== 'last-writer-wins') return
+  for (const { value } of state.alive) checkDrift(decodeHlcTimestamp(value.at), { nowMs, maxDriftMs })
+}
+
+async function warnOfUnreadable(
+  { collections, log }: ResolvedReplica,
+  changes: readonly RecordChange[],
 ): Promise<void> {
-  const nowMs = tx.store.clock.now()
-  for (const { value } of state.alive) {
-    checkDrift(decodeHlcTimestamp(value.at), { nowMs, maxDriftMs: options.maxDriftMs })
-    if (collection === undefined || 'deleted' in value) continue
-    decodeRecordValue(collection.merge, value.value)
-    if (collection.schema !== undefined) {
-      await checkSchema(`value of "${collection.name}"`, collection.schema, value.value)
-    }
+  const failures: (RecordId & { error: unknown })[] = []
+  for (const { record, after } of changes) {
+    const collection = collections.get(record.collection)
+    if (collection === undefined || (collection.schema === undefined && typeof collection.merge === 'string'))
+      continue
+    await readValue(collection, after).catch((error) => failures.push({ ...record, error }))
   }
+  if (failures.length > 0)
+    log.warn(
+      'received a record that this member cannot read; deploy code that accepts it, or write it again',
+      { records: failures.length, ...failures[0] },
+    )
 }
 
 /** Detects whether this replica has lost some of its own writes, for example in a restore. */
 async function detectLostWrites(
   { options, onLostWrites }: MergeSettings,
   tx: Transaction,
-  record: RecordId,
-  { ours, theirs }: { ours: RecordState | undefined; theirs: RecordState },
+  changes: readonly RecordChange[],
 ): Promise<void> {
-  const claimed = theirs.context.get(options.id) ?? 0
-  if (claimed <= (ours?.context.get(options.id) ?? 0)) return
+  const ownCount = (state: RecordState | undefined): number => state?.context.get(options.id) ?? 0
+  const raised = changes.filter(({ before, after }) => ownCount(after) > ownCount(before))
+  if (raised.length === 0) return
   const floor = (await readFloors(tx)).get(options.id) ?? 0
-  if (claimed > floor) onLostWrites(record)
+  const lost = raised.find(({ after }) => ownCount(after) > floor)
+  if (lost !== undefined) onLostWrites(lost.record)
 }

@@ -1,165 +1,136 @@
-import { HoldfastError } from '../../core/errors/errors.ts'
-import { isName } from '../../core/validation/arguments.ts'
-import { decodeVector, type ReplicaId, type VersionVector } from '../crdt/index.ts'
-import { decodeState } from './message.ts'
-import { BUCKETS, type RecordId, type RecordState } from './record-state.ts'
+/** The requests that members send to each other directly, and their answers. pull.ts explains their order. */
+
+import * as v from 'valibot'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { orAbort } from '../../core/time/abort.ts'
+import { count, storedName } from '../../core/validation/option-schemas.ts'
+import { checkSchema } from '../../core/validation/standard-schema.ts'
+import type { ReplicaId } from '../crdt/index.ts'
+import { KEY_HASH_DIGITS } from './buckets.ts'
 
 /**
- * A direct request-response channel to another member, used for pulls. Requests and responses are JSON
- * values. `httpPeer` implements it over HTTP, but any transport works.
+ * A direct request-response channel to another member, used for pulls and by `confirmed`. Requests and
+ * responses are JSON values. `httpPeer` implements it over HTTP, but any transport works.
  */
 export interface PeerLink {
   ask(question: PeerRequest, options: { readonly signal: AbortSignal }): Promise<unknown>
 }
 
-/** The content of one request. A pull sends these kinds of request in the listed order. */
-export type PeerRequestBody =
-  | { readonly ask: 'sums' }
-  | {
-      readonly ask: 'vectors'
-      readonly bucket: number
-      /** The collection and key of the last record on the previous page. */
-      readonly after?: readonly [string, string]
-    }
-  | { readonly ask: 'states'; readonly records: readonly (readonly [string, string])[] }
+export const REQUEST_BUCKETS_MAX = 256
+/** A page of records ends with the record that reaches this size. */
+export const PAGE_BYTES_MAX = 1_048_576
+/** The maximum size of a request or an answer. */
+export const PEER_MESSAGE_BYTES_MAX = 67_108_864
+
+const whole = count(0, Number.MAX_SAFE_INTEGER)
+const bucket = v.pipe(v.string(), v.regex(/^[0-9a-f]{2,}$/), v.maxLength(KEY_HASH_DIGITS))
+/** The collection, the key and the encoded state. */
+const record = [storedName(100), storedName(), v.unknown()] as const
+
+const Sender = v.object({ v: v.literal(1), set: storedName(60), from: storedName(60) })
+
+const Body = v.variant('ask', [
+  /** Starts a pull. `total` is the checksum of all of the sender's records. */
+  v.object({ ask: v.literal('sums'), total: v.optional(whole) }),
+  /** Asks for the checksums of the 16 children of each bucket. */
+  v.object({ ask: v.literal('split'), buckets: v.pipe(v.array(bucket), v.maxLength(REQUEST_BUCKETS_MAX)) }),
+  /** Asks for the records of each bucket, except for those with the given digests. */
+  v.object({
+    ask: v.literal('states'),
+    buckets: v.pipe(v.array(v.tuple([bucket, v.string()])), v.maxLength(REQUEST_BUCKETS_MAX)),
+    /** The key hash at which the previous page ended, within the first bucket. */
+    after: v.optional(whole),
+    maxBytes: count(1, PAGE_BYTES_MAX),
+  }),
   /** Reports a complete pull. The sender now has all of the receiver's writes up to `atMs`. */
-  | { readonly ask: 'pulled'; readonly atMs: number }
+  v.object({ ask: v.literal('pulled'), atMs: whole }),
+  /** Asks the receiver to merge and commit one record. `atMs` is the sender's time. */
+  v.object({ ask: v.literal('merge'), record: v.tuple(record), atMs: whole }),
+])
+export type PeerRequestBody = v.InferOutput<typeof Body>
 
-/** One request of a pull, with its protocol version and its sender. */
-export type PeerRequest = {
-  readonly v: 1
-  readonly set: string
-  readonly from: ReplicaId
-} & PeerRequestBody
+/** One request to a peer, with its protocol version and its sender. */
+export type PeerRequest = Readonly<v.InferOutput<typeof Sender> & PeerRequestBody>
 
-/**
- * One checksum per bucket (a group of records, chosen by hash), in the form
- * `<number of records>:<sum of their digests>`.
- */
-export type BucketSums = readonly string[]
-
-interface SumsAnswer {
-  readonly replica: ReplicaId
-  /** When the checksums were read, on the clock of the responding store. */
-  readonly atMs: number
-  readonly sums: BucketSums
+const ANSWERS = {
+  sums: v.object({
+    /** When the checksums were read, on the clock of the responding store. */
+    atMs: whole,
+    /** The checksums of the top buckets. Null if the totals are equal, which completes the pull. */
+    sums: v.nullable(v.string()),
+  }),
+  split: v.object({ sums: v.string() }),
+  states: v.object({
+    /** The last field is 1 for a deletion that the asking replica has got in an earlier pull. */
+    states: v.array(v.tuple([...record, count(0, 1)])),
+    /** How many of the buckets are finished. The caller requests the rest again, with `after`. */
+    answered: whole,
+    after: v.optional(whole),
+    /** The number of records that do not fit into any answer. */
+    oversized: whole,
+  }),
+  pulled: v.object({}),
+  merge: v.object({ isStored: v.boolean() }),
 }
-
-export interface VectorsAnswer {
-  readonly records: readonly (RecordId & {
-    readonly context: VersionVector
-    /** True for a deletion that the asking replica has got in an earlier pull. */
-    readonly isPulledDeletion: boolean
-    readonly digest: number
-  })[]
-  readonly more: boolean
-}
-
-export interface StatesAnswer {
-  /** The states of the processed records. Records that no longer exist are omitted. */
-  readonly states: readonly (RecordId & { readonly state: RecordState })[]
-  /** How many of the requested records were processed, in order. The caller requests the rest again. */
-  readonly answered: number
-}
-
-/** The maximum number of records in one `states` request. */
-export const PEER_STATES_MAX = 100
+export type PeerAnswer<Kind extends keyof typeof ANSWERS> = v.InferOutput<(typeof ANSWERS)[Kind]>
 
 /** @throws PAYLOAD_INVALID */
-export function decodeQuestion(json: unknown): PeerRequest {
-  const question = Object(json) as Record<string, unknown>
-  if (question.v !== 1) throw malformed('$.v', 'must be 1, the only supported protocol version')
-  for (const name of ['set', 'from']) {
-    const checked = isName(name, question[name], 60)
-    if (checked !== true) throw malformed(`$.${name}`, checked)
-  }
-  switch (question.ask) {
-    case 'sums':
-      break
-    case 'vectors':
-      if (!isWhole(question.bucket) || (question.bucket as number) >= BUCKETS)
-        throw malformed('$.bucket', `must be a whole number below ${BUCKETS}`)
-      if (question.after !== undefined && !isPair(question.after))
-        throw malformed('$.after', 'must be a collection and a key')
-      break
-    case 'states': {
-      const records = question.records
-      if (!Array.isArray(records) || records.length > PEER_STATES_MAX || !records.every(isPair))
-        throw malformed('$.records', `must be at most ${PEER_STATES_MAX} pairs of a collection and a key`)
-      break
-    }
-    case 'pulled':
-      if (!isWhole(question.atMs)) throw malformed('$.atMs', 'must be a whole number')
-      break
-    default:
-      throw malformed('$.ask', 'must be "sums", "vectors", "states" or "pulled"')
-  }
-  return question as unknown as PeerRequest
+export async function decodeQuestion(json: unknown): Promise<PeerRequest> {
+  const sender = await checkSchema('peer request', Sender, json)
+  return { ...sender, ...(await checkSchema('peer request', Body, json)) }
 }
 
-/** @throws PAYLOAD_INVALID */
-export function decodeSums(json: unknown): SumsAnswer {
-  const { replica, atMs, sums } = Object(json) as Record<string, unknown>
-  if (isName('replica', replica, 60) !== true) throw malformed('$.replica', 'must be a name')
-  if (!isWhole(atMs)) throw malformed('$.atMs', 'must be a whole number')
-  if (!Array.isArray(sums) || sums.length !== BUCKETS || !sums.every((sum) => typeof sum === 'string'))
-    throw malformed('$.sums', `must be a list of ${BUCKETS} strings`)
-  return { replica: replica as string, atMs: atMs as number, sums }
+export interface PeerRoute {
+  readonly options: { readonly id: ReplicaId; readonly set: string }
+  readonly peer: ReplicaId
+  readonly link: PeerLink
+  readonly signal: AbortSignal
+}
+
+/** @throws REPLICA_PEER_UNAVAILABLE; PAYLOAD_INVALID if the answer is malformed; the reason of `signal` */
+export async function askPeer<Question extends PeerRequestBody>(
+  { options, peer, link, signal }: PeerRoute,
+  question: Question,
+): Promise<PeerAnswer<Question['ask']>> {
+  signal.throwIfAborted()
+  let answer: { readonly replica?: unknown }
+  try {
+    const asked = link.ask({ v: 1, set: options.set, from: options.id, ...question }, { signal })
+    // The application supplies the link, and the link may ignore the signal.
+    answer = Object(await orAbort(Promise.resolve(asked), signal))
+    if (typeof answer.replica !== 'string') throw new Error('the answer does not come from a replica')
+    if (answer.replica !== peer)
+      throw new Error(`the link leads to replica "${answer.replica.slice(0, 60)}" instead of "${peer}"`)
+  } catch (cause) {
+    if (signal.aborted) throw signal.reason
+    throw isHoldfastError(cause, 'REPLICA_PEER_UNAVAILABLE')
+      ? cause
+      : new HoldfastError('REPLICA_PEER_UNAVAILABLE', { peer }, { cause })
+  }
+  return checkSchema<unknown>('peer response', ANSWERS[question.ask], answer) as PeerAnswer<Question['ask']>
+}
+
+const WIDTH_BYTES = { sums: 5, digests: 6 }
+
+/** Encodes a list of hashes as base64, which is half as long as a JSON array. */
+export function pack(kind: keyof typeof WIDTH_BYTES, hashes: readonly number[]): string {
+  const width = WIDTH_BYTES[kind]
+  const bytes = Buffer.alloc(hashes.length * width)
+  for (const [i, hash] of hashes.entries()) bytes.writeUIntBE(hash, i * width, width)
+  return bytes.toString('base64')
 }
 
 /** @throws PAYLOAD_INVALID */
-export function decodeVectors(json: unknown): VectorsAnswer {
-  const { records, more } = Object(json) as Record<string, unknown>
-  if (!Array.isArray(records)) throw malformed('$.records', 'must be a list')
-  return {
-    records: records.map((entry, i) => {
-      const [collection, key, vector, pulled, digest] = Array.isArray(entry) ? entry : []
-      if (!isPair([collection, key]))
-        throw malformed(`$.records[${i}]`, 'must begin with a collection and a key')
-      return {
-        collection,
-        key,
-        context: decodeVector(vector),
-        isPulledDeletion: pulled === 1,
-        digest: Number(digest),
-      }
-    }),
-    more: more === true,
-  }
+export function unpack(kind: keyof typeof WIDTH_BYTES, text: string): number[] {
+  const width = WIDTH_BYTES[kind]
+  const bytes = Buffer.from(text, 'base64')
+  if (bytes.length % width !== 0) throw malformedPeerMessage(`${kind} must have ${width} bytes each`)
+  return Array.from({ length: bytes.length / width }, (_, i) => bytes.readUIntBE(i * width, width))
 }
 
-/** @throws PAYLOAD_INVALID */
-export function decodeStates(json: unknown): StatesAnswer {
-  const { states, answered } = Object(json) as Record<string, unknown>
-  if (!Array.isArray(states)) throw malformed('$.states', 'must be a list')
-  if (!isWhole(answered) || answered === 0) throw malformed('$.answered', 'must be a whole number above 0')
-  return {
-    states: states.map((entry, i) => {
-      const [collection, key, state] = Array.isArray(entry) ? entry : []
-      if (!isPair([collection, key]))
-        throw malformed(`$.states[${i}]`, 'must begin with a collection and a key')
-      return { collection, key, state: decodeState(state) }
-    }),
-    answered: answered as number,
-  }
-}
-
-function isPair(value: unknown): value is readonly [string, string] {
-  return (
-    Array.isArray(value) &&
-    value.length === 2 &&
-    isName('collection', value[0], 100) === true &&
-    isName('key', value[1]) === true
-  )
-}
-
-function isWhole(value: unknown): boolean {
-  return Number.isSafeInteger(value) && (value as number) >= 0
-}
-
-function malformed(path: string, message: string): HoldfastError<'PAYLOAD_INVALID'> {
+export function malformedPeerMessage(message: string): HoldfastError<'PAYLOAD_INVALID'> {
   return new HoldfastError('PAYLOAD_INVALID', {
     subject: 'peer request or response',
-    issues: [{ path, message }],
+    issues: [{ path: '$', message }],
   })
 }

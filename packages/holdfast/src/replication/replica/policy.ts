@@ -1,7 +1,7 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import type { HlcTimestamp, Mergeable, ReplicaId } from '../crdt/index.ts'
 import { compareHlcTimestamps, decodeHlcTimestamp } from '../crdt/index.ts'
-import type { RecordState } from './record-state.ts'
+import { isTombstone, type RecordState } from './record-state.ts'
 
 /** One version of a record that no other write has replaced. */
 export interface RecordVersion<T = unknown> {
@@ -11,7 +11,7 @@ export interface RecordVersion<T = unknown> {
   /** The time of the write, on the writer's hybrid clock. */
   readonly at: HlcTimestamp
   readonly deleted: boolean
-  /** Undefined if this version is a deletion. */
+  /** Undefined if this version is a deletion, or if it has lost under `last-writer-wins` and does not fit the schema. */
   readonly value: T | undefined
 }
 
@@ -49,7 +49,15 @@ export function nameOfPolicy(policy: MergePolicy): string {
  * @throws PAYLOAD_INVALID if a `Mergeable` cannot decode a stored value
  */
 export function readRecord<T>(state: RecordState, policy: MergePolicy<T>): Reading<T> {
-  const versions = versionsOf(state, policy)
+  return applyPolicy(versionsOf(state, policy), policy)
+}
+
+/** Returns the `exists` of a read, without decoding or merging any value. */
+export function recordExists(state: RecordState, policy: MergePolicy): boolean {
+  return policy === 'last-writer-wins' ? readRecord(state, policy).exists : !isTombstone(state)
+}
+
+export function applyPolicy<T>(versions: readonly RecordVersion<T>[], policy: MergePolicy<T>): Reading<T> {
   const kept = versions.filter((version) => !version.deleted)
   if (policy === 'last-writer-wins') {
     const last = latest(versions)
@@ -65,7 +73,8 @@ export function readRecord<T>(state: RecordState, policy: MergePolicy<T>): Readi
 }
 
 function merged<T>(kept: readonly RecordVersion<T>[], policy: Mergeable<T> | MergeFunction<T>): T {
-  if (typeof policy !== 'function') return kept.map(({ value }) => value as T).reduce(policy.merge)
+  if (typeof policy !== 'function')
+    return kept.map(({ value }) => value as T).reduce((a, b) => policy.merge(a, b))
   try {
     return policy(kept)
   } catch (cause) {
@@ -73,7 +82,7 @@ function merged<T>(kept: readonly RecordVersion<T>[], policy: Mergeable<T> | Mer
   }
 }
 
-function versionsOf<T>(state: RecordState, policy: MergePolicy<T>): RecordVersion<T>[] {
+export function versionsOf<T>(state: RecordState, policy: MergePolicy<T>): RecordVersion<T>[] {
   return state.alive.map(({ replica, count, value: stored }) => {
     const at = decodeHlcTimestamp(stored.at)
     if ('deleted' in stored) return { replica, count, at, deleted: true, value: undefined }
@@ -82,7 +91,7 @@ function versionsOf<T>(state: RecordState, policy: MergePolicy<T>): RecordVersio
 }
 
 /** Returns the version with the highest stamp. In a tie, the last version in the list wins. */
-function latest<T>(versions: readonly RecordVersion<T>[]): RecordVersion<T> | undefined {
+export function latest<T>(versions: readonly RecordVersion<T>[]): RecordVersion<T> | undefined {
   let last: RecordVersion<T> | undefined
   for (const version of versions) {
     if (last === undefined || compareHlcTimestamps(version.at, last.at) >= 0) last = version

@@ -3,50 +3,64 @@
  *
  * A broker cannot supply every write, because messages expire and new members start empty. A change log with
  * a cursor would not work either: if write 8 commits before write 7, the cursor skips write 7. A pull
- * therefore compares the records themselves. They are hashed into 256 buckets, and there are four requests:
+ * therefore compares the records themselves, in a tree of checksums (buckets.ts). There are four requests:
  *
- * 1. `sums` fetches a checksum of each bucket.
- * 2. `vectors` fetches the version vectors of each bucket that differs, page by page.
- * 3. `states` fetches the records for which the peer has new writes. Each batch is merged in one transaction.
+ * 1. `sums` sends the checksum of all records. If the peer has the same, the pull is complete. Otherwise the
+ *    peer returns the checksums of 256 buckets.
+ * 2. `split` fetches the checksums of the children of many differing buckets at once. It repeats until this
+ *    store has few records in each differing bucket.
+ * 3. `states` sends the digests of these records, and the peer returns its other records, page by page.
  * 4. `pulled` reports that the pull is complete. The peer uses this to confirm writes and prune tombstones.
  *
  * Invariant: a pull is recorded as complete only if this store has merged every write that the peer had when
- * the pull started. Step 4 is therefore skipped if a record was refused. Merging is idempotent, so an
- * interrupted pull can simply be repeated. The peer's side is in serve-pull.ts.
+ * the pull started. Step 4 is therefore skipped if a record was refused.
+ *
+ * Progress: a pull visits each bucket once, and only single requests have a time limit. Each page commits, so
+ * the pull after a crash skips the finished buckets. Pulls start at a random bucket. Otherwise, on a link that
+ * keeps breaking, the records that keep changing in the first buckets would starve all others.
+ *
+ * The peer's side is in serve-peer.ts.
+ * @see Meyer, "Range-based set reconciliation" (2023)
  */
 
-import type { Log } from '../../core/diagnostics/log.ts'
-import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
-import { orAbort } from '../../core/time/abort.ts'
-import { sql } from '../../store/sql/sql.ts'
+import { isHoldfastError } from '../../core/errors/errors.ts'
+import { after } from '../../core/time/timer.ts'
 import type { Store } from '../../store/store.ts'
-import { compareVectors, emptyVector, type ReplicaId } from '../crdt/index.ts'
-import { readFloors, recordPeerTime } from './members.ts'
-import { type MergeSettings, mergeIncoming } from './merge-incoming.ts'
+import type { ReplicaId } from '../crdt/index.ts'
 import {
-  type BucketSums,
-  decodeStates,
-  decodeSums,
-  decodeVectors,
-  PEER_STATES_MAX,
+  type Bucket,
+  type BucketSum,
+  childrenOf,
+  KEY_HASH_DIGITS,
+  readDigests,
+  readSums,
+  topBuckets,
+  totalOf,
+} from './buckets.ts'
+import { readStoreNow, recordPeerTime } from './members.ts'
+import { checkStamps, type IncomingState, type MergeSettings, mergePage } from './merge-incoming.ts'
+import { decodeState } from './message.ts'
+import {
+  askPeer,
+  malformedPeerMessage,
+  PAGE_BYTES_MAX,
+  type PeerAnswer,
   type PeerLink,
   type PeerRequestBody,
-  type StatesAnswer,
-  type VectorsAnswer,
+  pack,
+  REQUEST_BUCKETS_MAX,
+  unpack,
 } from './peer-link.ts'
-import { decodeContextColumn } from './record-rows.ts'
-import type { RecordId } from './record-state.ts'
-import { readSums } from './serve-pull.ts'
 
 export interface PullReport {
   readonly peer: ReplicaId
-  /** The number of buckets (groups of records) whose checksums differed between the two stores. */
+  /** The number of buckets (groups of records), out of 256, whose checksums differed between the two stores. */
   readonly differing: number
   /** The number of records that this pull has changed. */
   readonly merged: number
   /**
-   * The number of records that were rejected because of an invalid value or a timestamp too far in the
-   * future. If this number is not 0, the pull is incomplete.
+   * The number of records that were rejected, usually because of a timestamp too far in the future. The log
+   * has the cause. If this number is not 0, the pull is incomplete.
    */
   readonly refused: number
 }
@@ -55,154 +69,164 @@ interface PullSettings extends MergeSettings {
   readonly store: Store
   readonly peer: ReplicaId
   readonly link: PeerLink
-  readonly log: Log
+  /** The time limit of each request. */
+  readonly timeoutMs: number
   readonly signal: AbortSignal
 }
 
-type Ask = (question: PeerRequestBody) => Promise<unknown>
+/** A bucket with more local records is split. For fewer, the digests cost less than another request. */
+const LEAF_RECORDS_MAX = 64
+/** Keeps a request below 40 kB. Web frameworks refuse large bodies by default. */
+const REQUEST_DIGESTS_MAX = 4_096
+/** Pages start at this size, and double while they arrive quickly. A slow link thus meets its time limit. */
+const PAGE_BYTES_MIN = 65_536
+const QUICK_PAGE_MS = 2_000
 
 /**
  * Fetches the versions that only the peer has, and notifies the peer when all are merged.
  * @throws REPLICA_PEER_UNAVAILABLE, or an error of the local store
  */
-export async function pull(settings: PullSettings): Promise<PullReport> {
-  const { store, peer } = settings
-  const ask = createAsk(settings)
-  // The pull includes everything that the peer committed before `ours.atMs`.
-  const ours = await readSums(store)
-  const theirs = decodeSums(await ask({ ask: 'sums' }))
-  if (theirs.replica !== peer) {
-    throw new HoldfastError(
-      'REPLICA_PEER_UNAVAILABLE',
-      { peer },
-      { cause: new Error(`the link leads to replica "${theirs.replica}" instead of "${peer}"`) },
-    )
+export function pull(settings: PullSettings): Promise<PullReport> {
+  return new Pull(settings).run()
+}
+
+class Pull {
+  readonly #settings: PullSettings
+  #pageBytes = PAGE_BYTES_MIN
+  #merged = 0
+  #refused = 0
+
+  constructor(settings: PullSettings) {
+    this.#settings = settings
   }
-  await recordPeerTime(store, { replica: peer, instant: 'heard_at_ms' })
-  const buckets = differingBuckets(ours.sums, theirs.sums)
-  let merged = 0
-  let refused = 0
-  for (const bucket of buckets) {
-    for await (const page of fetchVectorPages(ask, bucket)) {
-      const wanted = await recordsToFetch(store, page)
-      for (let rest = wanted; rest.length > 0; ) {
-        const asked = rest.slice(0, PEER_STATES_MAX)
-        const { states, answered } = decodeStates(
-          await ask({ ask: 'states', records: asked.map(({ collection, key }) => [collection, key]) }),
-        )
-        const taken = await mergeStates(settings, states)
-        merged += taken.merged
-        refused += taken.refused
-        rest = rest.slice(answered)
+
+  async run(): Promise<PullReport> {
+    const { store, peer } = this.#settings
+    // The pull includes everything that the peer committed before this time.
+    const startedAtMs = await readStoreNow(store)
+    const ours = await readSums(store, topBuckets())
+    const { sums, atMs } = await this.#ask({ ask: 'sums', total: totalOf(ours) })
+    await recordPeerTime(store, { replica: peer, instant: 'heard_at_ms' })
+    const differing = sums === null ? [] : differingBuckets(ours, sums)
+    const first = Math.floor(store.clock.random() * differing.length)
+    const leaves = this.#descend([...differing.slice(first), ...differing.slice(0, first)])
+    for await (const buckets of inRequests(leaves)) await this.#fetch(buckets)
+    if (this.#refused === 0) {
+      if (sums !== null) await this.#ask({ ask: 'pulled', atMs })
+      await recordPeerTime(store, { replica: peer, instant: 'pulled_at_ms', atMs: startedAtMs })
+    }
+    return { peer, differing: differing.length, merged: this.#merged, refused: this.#refused }
+  }
+
+  /** Yields the small buckets that differ. It works depth first, and so holds one answer per level. */
+  async *#descend(differing: readonly DifferingBucket[]): AsyncGenerator<BucketSum> {
+    const large: Bucket[] = []
+    for (const one of differing) {
+      if (one.isEmptyAtPeer) continue
+      if (one.records <= LEAF_RECORDS_MAX || one.bucket.length === KEY_HASH_DIGITS) yield one
+      else large.push(one.bucket)
+    }
+    while (large.length > 0) {
+      const buckets = large.splice(0, REQUEST_BUCKETS_MAX)
+      const [theirs, ours] = await Promise.all([
+        this.#ask({ ask: 'split', buckets }),
+        readSums(this.#settings.store, buckets.flatMap(childrenOf)),
+      ])
+      yield* this.#descend(differingBuckets(ours, theirs.sums))
+    }
+  }
+
+  async #fetch(wanted: readonly Bucket[]): Promise<void> {
+    const { store, timeoutMs } = this.#settings
+    const digests = await readDigests(store, wanted)
+    // A bucket may have grown since it was counted. The peer then returns some records that are known here.
+    let buckets = wanted.map((bucket, i): [Bucket, string] => [
+      bucket,
+      pack('digests', (digests[i] as number[]).slice(0, LEAF_RECORDS_MAX)),
+    ])
+    let position: number | undefined
+    while (buckets.length > 0) {
+      const askedAtMs = store.clock.monotonic()
+      const page = await this.#ask({ ask: 'states', buckets, after: position, maxBytes: this.#pageBytes })
+      const isQuick = store.clock.monotonic() - askedAtMs < Math.min(QUICK_PAGE_MS, timeoutMs / 4)
+      this.#pageBytes = isQuick
+        ? Math.min(this.#pageBytes * 2, PAGE_BYTES_MAX)
+        : Math.max(this.#pageBytes / 2, PAGE_BYTES_MIN)
+      if (page.answered === 0 && (page.after ?? -1) <= (position ?? -1))
+        throw malformedPeerMessage('a page must end after the previous page')
+      await this.#merge(page)
+      buckets = buckets.slice(page.answered)
+      position = page.after
+    }
+  }
+
+  async #merge({ states, oversized }: PeerAnswer<'states'>): Promise<void> {
+    const { store, options, peer, signal } = this.#settings
+    const accepted: IncomingState[] = []
+    const refusals: { collection: string; key: string; error: unknown }[] = []
+    for (const [collection, key, json, wasPulled] of states) {
+      try {
+        const incoming = {
+          record: { collection, key },
+          state: decodeState(json),
+          isPulledDeletion: wasPulled === 1,
+        }
+        checkStamps(options, incoming, store.clock.now())
+        accepted.push(incoming)
+      } catch (error) {
+        if (!isHoldfastError(error)) throw error
+        refusals.push({ collection, key, error })
       }
     }
-  }
-  if (refused === 0) {
-    await ask({ ask: 'pulled', atMs: theirs.atMs })
-    await recordPeerTime(store, { replica: peer, instant: 'pulled_at_ms', atMs: ours.atMs })
-  }
-  return { peer, differing: buckets.length, merged, refused }
-}
-
-function differingBuckets(ours: BucketSums, theirs: BucketSums): number[] {
-  return ours.flatMap((sum, bucket) => (sum === theirs[bucket] ? [] : [bucket]))
-}
-
-async function* fetchVectorPages(ask: Ask, bucket: number): AsyncGenerator<VectorsAnswer['records']> {
-  for (let after: readonly [string, string] | undefined; ; ) {
-    const page = decodeVectors(await ask({ ask: 'vectors', bucket, ...(after && { after }) }))
-    yield page.records
-    const last = page.records.at(-1)
-    if (!page.more || last === undefined) return
-    after = [last.collection, last.key]
-  }
-}
-
-/** Selects the records in `page` that are missing or outdated in this store. */
-async function recordsToFetch(store: Store, page: VectorsAnswer['records']): Promise<RecordId[]> {
-  if (page.length === 0) return []
-  const columns = [
-    { name: 'collection', type: 'text' },
-    { name: 'record_key', type: 'text' },
-  ] as const
-  const rows = await store.read<{ collection: string; record_key: string; vector: string; digest: unknown }>(
-    sql`select r.collection, r.record_key, r.vector, r.digest from ${store.table('replica_record')} r
-      join ${store.dialect.rowsAs(
-        'wanted',
-        columns,
-        page.map(({ collection, key }) => [collection, key]),
-      )} on r.collection = wanted.collection and r.record_key = wanted.record_key`,
-  )
-  const local = new Map(rows.map((row) => [JSON.stringify([row.collection, row.record_key]), row]))
-  const floors = page.some(({ isPulledDeletion }) => isPulledDeletion) ? await readFloors(store) : emptyVector
-  return page.filter(({ collection, key, context, isPulledDeletion, digest }) => {
-    const ours = local.get(JSON.stringify([collection, key]))
-    // A deletion is a write like any other, unless this store has had it and pruned it. Otherwise two members
-    // would keep restoring each other's pruned rows. The floors show whether a restore has lost it instead.
-    if (ours === undefined)
-      return !(isPulledDeletion && ['before', 'equal'].includes(compareVectors(context, floors)))
-    const order = compareVectors(context, decodeContextColumn(ours.vector))
-    return order === 'equal' ? digest !== Number(ours.digest) : order !== 'before'
-  })
-}
-
-/** Merges all states in one transaction. If a state is refused, uses one transaction per state instead. */
-async function mergeStates(
-  settings: PullSettings,
-  states: StatesAnswer['states'],
-): Promise<{ merged: number; refused: number }> {
-  const { store, signal } = settings
-  const mergeAll = (some: typeof states): Promise<number> =>
-    store.transaction(
-      async (tx) => {
-        let merged = 0
-        for (const { collection, key, state } of some) {
-          const incoming = { record: { collection, key }, state }
-          if ((await mergeIncoming(settings, tx, incoming)).kind === 'merged') merged++
-        }
-        return merged
-      },
-      { signal },
-    )
-  try {
-    return { merged: await mergeAll(states), refused: 0 }
-  } catch (error) {
-    if (!isRejectedState(error)) throw error
-  }
-  let merged = 0
-  let refused = 0
-  for (const one of states) {
-    try {
-      merged += await mergeAll([one])
-    } catch (error) {
-      if (!isRejectedState(error)) throw error
-      refused++
-      settings.log.warn('could not merge a record that was pulled from a peer', {
-        peer: settings.peer,
-        collection: one.collection,
-        error,
+    if (refusals.length > 0)
+      options.log.warn('could not merge a record that was pulled from a peer', {
+        peer,
+        records: refusals.length,
+        ...refusals[0],
       })
-    }
+    if (oversized > 0)
+      options.log.warn(
+        'cannot pull a record whose versions are too large; resolve its conflict at the peer',
+        { peer, records: oversized },
+      )
+    this.#refused += refusals.length + oversized
+    this.#merged += await mergePage(this.#settings, store, accepted, signal)
   }
-  return { merged, refused }
-}
 
-function isRejectedState(error: unknown): boolean {
-  return isHoldfastError(error) && ['CLOCK_DRIFT', 'PAYLOAD_INVALID'].includes(error.code)
-}
-
-function createAsk({ link, peer, options, signal }: PullSettings): Ask {
-  return async (question) => {
-    signal.throwIfAborted()
+  async #ask<Question extends PeerRequestBody>(question: Question): Promise<PeerAnswer<Question['ask']>> {
+    const { store, timeoutMs, signal } = this.#settings
+    const timeout = new AbortController()
+    const timer = after(store.clock, timeoutMs, () =>
+      timeout.abort(new DOMException(`the peer did not answer within ${timeoutMs} ms`, 'TimeoutError')),
+    )
     try {
-      const answer = link.ask({ v: 1, set: options.set, from: options.id, ...question }, { signal })
-      // The application supplies the link, and the link may ignore the signal.
-      return await orAbort(Promise.resolve(answer), signal)
-    } catch (cause) {
-      if (signal.aborted) throw signal.reason
-      throw isHoldfastError(cause, 'REPLICA_PEER_UNAVAILABLE')
-        ? cause
-        : new HoldfastError('REPLICA_PEER_UNAVAILABLE', { peer }, { cause })
+      return await askPeer({ ...this.#settings, signal: AbortSignal.any([signal, timeout.signal]) }, question)
+    } finally {
+      timer.cancel()
     }
   }
+}
+
+interface DifferingBucket extends BucketSum {
+  readonly isEmptyAtPeer: boolean
+}
+
+function differingBuckets(ours: readonly BucketSum[], packed: string): DifferingBucket[] {
+  const theirs = unpack('sums', packed)
+  if (theirs.length !== ours.length) throw malformedPeerMessage(`expected ${ours.length} checksums`)
+  return ours.flatMap((one, i) => (one.sum === theirs[i] ? [] : [{ ...one, isEmptyAtPeer: theirs[i] === 0 }]))
+}
+
+/** Groups buckets so that each group fits into one request. */
+async function* inRequests(leaves: AsyncIterable<BucketSum>): AsyncGenerator<Bucket[]> {
+  const group: Bucket[] = []
+  let digests = 0
+  for await (const { bucket, records } of leaves) {
+    group.push(bucket)
+    digests += records
+    if (group.length < REQUEST_BUCKETS_MAX && digests < REQUEST_DIGESTS_MAX) continue
+    yield group.splice(0)
+    digests = 0
+  }
+  if (group.length > 0) yield group
 }

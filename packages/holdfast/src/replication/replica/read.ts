@@ -7,9 +7,10 @@ import type { ReplicaId } from '../crdt/index.ts'
 import type { Collection } from './collection.ts'
 import { classifyContext, decodeContext, encodeContext } from './context.ts'
 import { readFloors } from './members.ts'
-import { type Reading, readRecord } from './policy.ts'
+import type { Reading } from './policy.ts'
 import { loadRecord } from './record-rows.ts'
 import { type RecordId, type RecordState, recordState } from './record-state.ts'
+import { readValue } from './values.ts'
 
 export const ReadOptions = v.object({
   /**
@@ -43,7 +44,7 @@ export async function readLocalRecord(
     throwIfAborted(signal)
     const state = (await loadRecord(on, record)) ?? recordState.empty
     if (atLeast === undefined || atLeast === '' || (await hasReceived(on, record, state, atLeast))) {
-      return { ...readRecord(state, collection.merge), context: encodeContext(record, state.context) }
+      return { ...(await readValue(collection, state)), context: encodeContext(record, state.context) }
     }
     const leftMs = endMs - clock.monotonic()
     if (leftMs <= 0) throw new HoldfastError('REPLICA_BEHIND', { collection: collection.name, replica: id })

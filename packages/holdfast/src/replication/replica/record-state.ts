@@ -104,13 +104,11 @@ export function isTombstone(state: RecordState): boolean {
   return state.alive.every(({ value }) => 'deleted' in value)
 }
 
-export const BUCKETS = 256
-
-/** Returns the record's bucket, and the digest that it adds to the bucket's checksum (see pull.ts). */
+/** Returns the hash that selects the record's bucket, and the digest of its state (see buckets.ts). */
 export function digestOf(
   { collection, key }: RecordId,
   { context, alive }: RecordState,
-): { bucket: number; digest: number } {
+): { keyHash: number; digest: number } {
   const name = createHash('sha256')
     .update(JSON.stringify([collection, key]))
     .digest()
@@ -118,8 +116,7 @@ export function digestOf(
     .update(name)
     .update(JSON.stringify([encodeVector(context), alive.map(({ replica, count }) => [replica, count])]))
     .digest()
-  // With 40 bits per digest, a bucket can hold eight million records before SQLite's 64-bit sum overflows.
-  return { bucket: name[0] as number, digest: whole.readUIntBE(0, 5) }
+  return { keyHash: name.readUIntBE(0, 6), digest: whole.readUIntBE(0, 6) }
 }
 
 /**

@@ -24,13 +24,13 @@ export interface ReplicaOptions<C extends Collections> {
   /** The collections of records by name, each with its merge policy. */
   readonly collections: C
   /**
-   * The name of this set of replicas. Sets that share a broker need different names. At most 40 characters.
-   * Default `default`.
+   * The name of this set of replicas. Sets that share a broker need different names. A store holds one set, and
+   * keeps its name. At most 40 characters. Default `default`.
    */
   readonly set?: string
   /** The maximum size of a value in bytes, encoded as JSON. Default 64 KiB; at most 1 MiB. */
   readonly maxPayloadBytes?: number
-  /** How far the stamp of a received write may be ahead of this machine's clock. Default 60,000. */
+  /** How far a received `last-writer-wins` write may be ahead of this machine's clock. Default 60,000. */
   readonly maxDriftMs?: number
   /** Receives warnings and errors. Default: the logger of `hf`. */
   readonly log?: Logger

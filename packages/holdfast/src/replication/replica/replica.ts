@@ -1,7 +1,9 @@
+import { HoldfastError } from '../../core/errors/errors.ts'
 import { Outbox } from '../../messaging/outbox/outbox.ts'
 import type { Store, Transaction } from '../../store/store.ts'
+import type { PublishChange } from './after-change.ts'
 import { insertAck } from './confirm.ts'
-import { identify, recordPeerTime } from './members.ts'
+import { identify, isIdentified, recordPeerTime } from './members.ts'
 import { type Merged, mergeIncoming } from './merge-incoming.ts'
 import { decodeReplicaMessage, encodeReplicaMessage, outboxName, topicOf } from './message.ts'
 import type { RecordId } from './record-state.ts'
@@ -13,9 +15,12 @@ export class LocalReplica {
   readonly options: ResolvedReplica
   /** The outbox to which changes are published. */
   readonly outbox: Outbox
+  readonly publishChange: PublishChange
+  /** Set only by a read outside a transaction, because a transaction may see its own insert and roll back. */
   #identified = false
 
-  constructor(store: Store, options: ResolvedReplica) {
+  constructor(store: Store, options: ResolvedReplica, publishChange: PublishChange) {
+    this.publishChange = publishChange
     this.store = store
     this.options = options
     // The limit is larger than one value, because a message contains all concurrent versions of a record.
@@ -25,13 +30,19 @@ export class LocalReplica {
 
   /**
    * Merges a message from another member. Merging a message twice is harmless.
-   * @throws PAYLOAD_INVALID, CLOCK_DRIFT: nothing was merged
+   * @throws PAYLOAD_INVALID, MESSAGE_INVALID, CLOCK_DRIFT: nothing was merged
    */
   async receive(tx: Transaction, payload: unknown, maxMessageAgeMs?: number): Promise<Merged | undefined> {
-    const { id, set } = this.options
+    const { id, set, members } = this.options
     const message = decodeReplicaMessage(payload)
     const { from } = message
     if (from === id) return undefined
+    if (!members.includes(from)) {
+      // Only a change is worth a dead letter. Heartbeats would add one every few seconds.
+      if (message.kind !== 'change') return undefined
+      const reason = `"${from}" is not a member; add it to the option members of replica "${id}"`
+      throw new HoldfastError('MESSAGE_INVALID', { reason })
+    }
     await this.identify(tx)
     if (message.kind === 'pulse') {
       await recordPeerTime(tx, { replica: from, instant: 'heard_at_ms' })
@@ -45,7 +56,7 @@ export class LocalReplica {
     const merged = await mergeIncoming(this, tx, {
       record: { collection, key },
       state,
-      ...(maxMessageAgeMs !== undefined && { oldest: { at, maxAgeMs: maxMessageAgeMs } }),
+      ...(maxMessageAgeMs !== undefined && { sent: { atMs: at.wallMs, maxAgeMs: maxMessageAgeMs } }),
     })
     if (ack !== undefined && merged.kind !== 'too-old') {
       await this.outbox.publish(tx, {
@@ -56,8 +67,21 @@ export class LocalReplica {
     return merged
   }
 
+  /** Call this before a write. @throws CONFIG_INVALID if the store is another replica, or has another set */
   async identify(tx: Transaction): Promise<void> {
-    if (!this.#identified) this.#identified = await identify(tx, this.options)
+    if (!this.#identified) await identify(tx, this.options)
+  }
+
+  /** Like `identify`, in a transaction of its own. */
+  async claimStore(): Promise<void> {
+    await this.checkStore(this.store)
+    if (!this.#identified) await this.store.transaction((tx) => this.identify(tx))
+  }
+
+  /** Like `identify`, but writes nothing. */
+  async checkStore(on: Store | Transaction): Promise<void> {
+    if (this.#identified) return
+    if ((await isIdentified(on, this.options)) && on === this.store) this.#identified = true
   }
 
   readonly onLostWrites = ({ collection }: RecordId): void => {

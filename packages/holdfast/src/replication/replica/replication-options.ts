@@ -30,7 +30,7 @@ const ReplicationOptions = v.object({
   ),
   /** The average time between two pulls from a peer. Default 10,000. */
   pullIntervalMs: v.optional(durationMs(), 10_000),
-  /** The time limit of one pull. Default 300,000. */
+  /** How long a pull waits for one answer of the peer. A pull that makes progress has no limit. Default 300,000. */
   pullTimeoutMs: v.optional(durationMs(), 300_000),
   /** The time between two heartbeats over the broker. Default 5,000. */
   heartbeatIntervalMs: v.optional(durationMs(), 5_000),

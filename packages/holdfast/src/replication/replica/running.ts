@@ -1,7 +1,6 @@
 import { randomUUID } from 'node:crypto'
 import { withInfoAsDebug } from '../../core/diagnostics/log.ts'
 import { aborted } from '../../core/time/abort.ts'
-import { after } from '../../core/time/timer.ts'
 import { checkArguments, hasMethods } from '../../core/validation/arguments.ts'
 import { defaultsOf, TIMER_MAX_MS } from '../../core/validation/option-schemas.ts'
 import type { Broker } from '../../messaging/broker/broker.ts'
@@ -93,23 +92,17 @@ export class RunningReplica implements Background {
     return this.#pull(peer, this.#ended.signal)
   }
 
-  async #pull(peer: ReplicaId, stopping: AbortSignal): Promise<PullReport> {
+  async #pull(peer: ReplicaId, signal: AbortSignal): Promise<PullReport> {
     const { peers, pullTimeoutMs } = this.#given
     const link = peers[peer] as PeerLink
-    const timeout = new AbortController()
-    const timer = after(this.#replica.store.clock, pullTimeoutMs, () =>
-      timeout.abort(new DOMException(`the pull did not finish within ${pullTimeoutMs} ms`, 'TimeoutError')),
-    )
-    const signal = AbortSignal.any([stopping, timeout.signal])
     try {
-      const report = await pull({ ...this.#replica, log: this.#replica.options.log, peer, link, signal })
+      await this.#replica.checkStore(this.#replica.store)
+      const report = await pull({ ...this.#replica, peer, link, timeoutMs: pullTimeoutMs, signal })
       this.#pulls++
       return report
     } catch (error) {
       this.#pullsFailed++
       throw error
-    } finally {
-      timer.cancel()
     }
   }
 

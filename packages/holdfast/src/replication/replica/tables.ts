@@ -7,8 +7,9 @@ export const CONFLICT_RETENTION_MS = 30 * 86_400_000
  * The tables of a replica. All times are on this store's clock.
  *
  * `replica_record` has one row per record. A deleted record has `dead` = 1 until its row is pruned.
+ * - `record_key`: sorted by code points on every database, so that a prefix is a range of the primary key
  * - `vector`, `siblings`: the context and the current versions
- * - `bucket`, `digest`: the hashes that pulls compare (see `digestOf`)
+ * - `key_hash`, `digest`: the hashes that pulls compare (see `digestOf`)
  * - `retention_ms`: of a deleted record, the replica's `max_age_ms` at the deletion
  *
  * `replica_member` has one row per member.
@@ -22,20 +23,20 @@ export const CONFLICT_RETENTION_MS = 30 * 86_400_000
  *
  * `replica_ack` holds the members' acknowledgements of writes with `confirm: true`.
  */
-export const replicaTables: Ddl = ({ table, index }, { bigint, clustered }) => [
+export const replicaTables: Ddl = ({ table, index }, { dialect, bigint, clustered }) => [
   `create table ${table('replica_record')} (
   collection text not null,
-  record_key text not null,
+  record_key text${dialect === 'postgres' ? ' collate "C"' : ''} not null,
   vector text not null,
   siblings text not null,
   dead integer not null,
-  bucket integer not null,
+  key_hash ${bigint} not null,
   digest ${bigint} not null,
   changed_at_ms ${bigint} not null,
   retention_ms ${bigint} not null default 0,
   primary key (collection, record_key)
 )`,
-  `create index ${index('replica_record_bucket')} on ${table('replica_record')} (bucket, collection, record_key, digest)`,
+  `create index ${index('replica_record_hash')} on ${table('replica_record')} (key_hash, digest)`,
   `create index ${index('replica_record_dead')} on ${table('replica_record')} ((changed_at_ms + retention_ms)) where dead = 1`,
   `create table ${table('replica_member')} (
   replica text primary key,

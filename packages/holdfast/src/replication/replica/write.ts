@@ -1,34 +1,26 @@
 import { randomUUID } from 'node:crypto'
 import * as v from 'valibot'
 import { HoldfastError } from '../../core/errors/errors.ts'
-import { encodeJson } from '../../core/validation/json.ts'
 import { flag, oneOf, text } from '../../core/validation/option-schemas.ts'
-import { checkSchema } from '../../core/validation/standard-schema.ts'
 import type { Outbox } from '../../messaging/outbox/outbox.ts'
 import type { Transaction } from '../../store/store.ts'
 import { decodeHlcTimestamp, emptyVector, type VersionVector } from '../crdt/index.ts'
+import { afterChange, type ChangeSettings } from './after-change.ts'
 import type { Collection } from './collection.ts'
-import { describeConflict, logConflict } from './conflicts.ts'
 import { classifyContext, covers, decodeContext, encodeContext } from './context.ts'
 import { readFloors, readWriteState } from './members.ts'
 import { encodeReplicaMessage, topicOf } from './message.ts'
-import { decodeRecordValue, encodeRecordValue, isMergeable, readRecord } from './policy.ts'
+import { decodeRecordValue, isMergeable, recordExists } from './policy.ts'
 import { changeRecord } from './record-rows.ts'
-import {
-  hashRecordId,
-  isTombstone,
-  type RecordId,
-  type RecordState,
-  recordState,
-  writeRecord,
-} from './record-state.ts'
-import type { ResolvedReplica } from './replica-options.ts'
+import { hashRecordId, type RecordId, type RecordState, recordState, writeRecord } from './record-state.ts'
+import { encodeValue } from './values.ts'
 
 export const WriteOptions = v.object({
   /** The `context` from your last read or write of this record. Default: the record's current context. */
   context: v.optional(text),
   /**
-   * Asks the members to acknowledge the change, so that `confirmed` need not wait for a pull. Default false.
+   * Asks the members to acknowledge the change over the broker. `confirmed` needs this only for members to which
+   * it has no link. Default false.
    */
   confirm: v.optional(flag),
   /** Overrides the collection's `onStale` option for this write. Default: the collection's option. */
@@ -44,8 +36,7 @@ export interface Change extends RecordId {
   readonly context: string
 }
 
-interface ReplicaWriter {
-  readonly options: ResolvedReplica
+interface ReplicaWriter extends ChangeSettings {
   readonly outbox: Outbox
 }
 
@@ -62,12 +53,13 @@ export type ComputeValue = (
  * the members use a broker.
  */
 export async function write(
-  { options, outbox }: ReplicaWriter,
+  writer: ReplicaWriter,
   tx: Transaction,
   { collection, record, given }: { collection: Collection; record: RecordId; given: WriteOptions },
   decide: ComputeValue,
 ): Promise<Change | undefined> {
-  const { id: replica, maxDriftMs } = options
+  const { options, outbox } = writer
+  const { id: replica, maxDriftMs, maxPayloadBytes } = options
   let after: RecordState | undefined
   let seen = emptyVector
   let isPublished = false
@@ -83,20 +75,20 @@ export async function write(
       decided.value === undefined
         ? undefined
         : {
-            json: await validateAndEncode(
-              options,
+            json: await encodeValue(
               collection,
               mergeWithStored(collection, local, decided.value),
+              maxPayloadBytes,
             ),
           }
     const { countFloor, usesBroker } = await readWriteState(tx, replica)
     isPublished = usesBroker
     // A merged value includes all stored versions, whatever the caller has seen.
-    seen = isMergeable(collection.merge) && value !== undefined ? local.context : past
+    seen = isMergeable(collection.merge) ? local.context : past
     after = writeRecord(local, {
       replica,
       nowMs: tx.store.clock.now(),
-      past: seen,
+      past: isMergeable(collection.merge) ? ownWrites(local, replica) : past,
       value,
       countFloor,
       maxDriftMs,
@@ -104,7 +96,7 @@ export async function write(
     return after
   })
   if (after === undefined) return undefined
-  await logNewConflict(tx, collection, record, { before, after })
+  await afterChange(writer, tx, { record, before, after, isConcurrent: false })
   const id = randomUUID()
   if (isPublished)
     await outbox.publish(tx, {
@@ -144,18 +136,13 @@ function seenAfter(
   return new Map(seen).set(replica, after.context.get(replica) as number)
 }
 
-/** Logs a conflict if the record has a new set of concurrent versions. */
-export async function logNewConflict(
-  tx: Transaction,
-  collection: Collection | undefined,
-  record: RecordId,
-  { before, after }: { before: RecordState | undefined; after: RecordState },
-): Promise<void> {
-  if (collection?.logConflicts !== true || after.alive.length < 2 || isTombstone(after)) return
-  const dots = (state: RecordState): string =>
-    JSON.stringify(state.alive.map((dot) => [dot.replica, dot.count]))
-  if (before !== undefined && dots(before) === dots(after)) return
-  await logConflict(tx, describeConflict(record, after, collection), collection.conflictRetentionMs)
+/**
+ * A write of a `Mergeable` replaces only its own member's version. Suppose that it replaced all versions, and that
+ * its store then lost it in a restore. The member's next write would replace it everywhere, and with it the only
+ * copy of the other members' changes.
+ */
+function ownWrites({ context }: RecordState, replica: string): VersionVector {
+  return new Map([...context].filter(([writer]) => writer === replica))
 }
 
 /** Returns the writer's context. @throws REPLICA_BEHIND, REPLICA_STALE_CONTEXT, REPLICA_SIBLINGS */
@@ -191,7 +178,7 @@ async function checkWriterContext(
 /** True if the record was deleted after the writer read it. The write must not undo that deletion. */
 function missesDeletion(past: VersionVector, local: RecordState, { merge }: Collection): boolean {
   if (past.size === 0 || covers(past, local.context)) return false
-  return merge === 'last-writer-wins' ? !readRecord(local, merge).exists : isTombstone(local)
+  return !recordExists(local, merge)
 }
 
 /** Merges the value of a `Mergeable` with the stored versions, so that one write cannot undo another. */
@@ -202,16 +189,6 @@ function mergeWithStored({ merge }: Collection, local: RecordState, value: unkno
       'deleted' in stored ? sum : merge.merge(decodeRecordValue(merge, stored.value), sum),
     value,
   )
-}
-
-async function validateAndEncode(
-  options: ResolvedReplica,
-  collection: Collection,
-  value: unknown,
-): Promise<unknown> {
-  const subject = `value of "${collection.name}"`
-  if (collection.schema !== undefined) await checkSchema(subject, collection.schema, value)
-  return JSON.parse(encodeJson(subject, encodeRecordValue(collection.merge, value), options.maxPayloadBytes))
 }
 
 function ownStamp(state: RecordState, replica: string) {

@@ -15,7 +15,10 @@ const timeoutMs = 1_000
 it.each([
   [
     'a request to a peer',
-    (url: string) => httpPeer({ url, timeoutMs }).ask({ v: 1, set: 's', from: 'a', ask: 'sums' }, { signal }),
+    (url: string) =>
+      httpPeer({ url, timeoutMs })
+        .ask({ v: 1, set: 's', from: 'a', ask: 'sums' }, { signal })
+        .catch((error: Error) => Promise.reject(error.cause)),
   ],
   [
     'a call of a step',

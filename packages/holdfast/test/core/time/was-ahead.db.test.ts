@@ -158,7 +158,7 @@ describe.each(inThisRun(storeKinds))('after a clock was ahead, on %s', (kind) =>
   it('the next write of a record reaches the other members', async () => {
     const berlin = siteOf('berlin', opened)
     await using paris = await openSite('paris')
-    const put = () => store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k', []))
+    const put = () => store.transaction((tx) => berlin.replica.put(tx, 'customer', 'k', { name: 'Ada' }))
     const ahead = advance(store, 'now', HOUR_MS)
     await put()
     ahead.mockRestore()

@@ -48,9 +48,11 @@ describe('replicas over HTTP', () => {
     }
     for (const question of [
       { ask: 'everything' },
-      { ask: 'vectors', bucket: 256 },
-      { ask: 'vectors', bucket: 1, after: ['cart'] },
-      { ask: 'states', records: [['cart', '']] },
+      { ask: 'sums', from: 'rome' },
+      { ask: 'split', buckets: ['xy'] },
+      { ask: 'split', buckets: Array(257).fill('00') },
+      { ask: 'states', buckets: [['00', 'AAAA']], maxBytes: 1 },
+      { ask: 'merge', record: ['cart', 'k', {}], atMs: 1 },
       { ask: 'pulled', atMs: -1 },
     ]) {
       const body = JSON.stringify({ v: 1, set: 'default', from: 'paris', ...question })

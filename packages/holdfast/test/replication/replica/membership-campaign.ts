@@ -4,12 +4,11 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import { silentLog } from 'holdfast'
 import type { StoreAt } from '../../../../../test/support/store-at.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import { createCleanup } from '../../../src/admin/tables/cleanup.ts'
 import { seededRandom } from '../../../src/api/testing/index.ts'
-import { consoleLog, toLog } from '../../../src/core/diagnostics/log.ts'
+import { consoleLog } from '../../../src/core/diagnostics/log.ts'
 import { identify, storeSettings } from '../../../src/replication/replica/members.ts'
 import { PRUNE_MARGIN_MS } from '../../../src/replication/replica/prune.ts'
 import { pull } from '../../../src/replication/replica/pull.ts'
@@ -54,7 +53,13 @@ export async function runMembershipCampaign({ seed, operations }: { seed: number
   async function pullFrom(peer: Site, site: Site): Promise<void> {
     await sleep(2) // the stores' clocks count milliseconds
     const given = { store: site.store, options: optionsOf(site), peer: peer.id, link: peer.link }
-    await pull({ ...given, log: toLog(silentLog), signal: new AbortController().signal, onLostWrites() {} })
+    await pull({
+      ...given,
+      timeoutMs: 120_000,
+      async publishChange() {},
+      signal: new AbortController().signal,
+      onLostWrites() {},
+    })
     for (const key of KEYS) {
       model.deliver(site.id, key, model.known(peer.id, key))
       const read = (await site.replica.get('cart', key)).values.flat().sort().join(' ')

@@ -249,8 +249,8 @@ describe.each(inThisRun(storeKinds))('a replica on %s', (kind) => {
       [{ ...change, at: 'yesterday' }, 'PAYLOAD_INVALID'],
       [{ ...change, state: { ...state, context: [] } }, 'PAYLOAD_INVALID'],
       [{ ...change, state: { ...state, alive: [['berlin', 1, {}]] } }, 'PAYLOAD_INVALID'],
-      [{ ...change, collection: 'stock' }, 'PAYLOAD_INVALID'],
-      [{ ...change, state: ahead }, 'CLOCK_DRIFT'],
+      [{ ...change, from: 'rome' }, 'MESSAGE_INVALID'],
+      [{ ...change, collection: 'customer', state: ahead }, 'CLOCK_DRIFT'],
     ] as const) {
       await expect(paris.receive(message), JSON.stringify(message)).rejects.toMatchObject({ code })
     }

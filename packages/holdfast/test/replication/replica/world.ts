@@ -45,7 +45,7 @@ export function siteOf(
   const { store } = opened
   const options = { id, members, collections: COLLECTIONS, log }
   const replica = createReplica(hfOn(store), options)
-  const receiver = new LocalReplica(store, resolveReplicaOptions(options, consoleLog))
+  const receiver = new LocalReplica(store, resolveReplicaOptions(options, consoleLog), async () => {})
   return {
     id,
     store,

@@ -1,12 +1,10 @@
 import { isHoldfastError } from '../../../core/errors/errors.ts'
 import { checkArguments, hasMethods, isText } from '../../../core/validation/arguments.ts'
-
-/** The maximum length of a request body. The longest valid request is a page of record ids. */
-const REQUEST_LENGTH_MAX = 262_144
+import { PEER_MESSAGE_BYTES_MAX } from '../peer-link.ts'
 
 /**
  * Handles the POST request that `httpPeer` sends. An invalid request results in an error status, not in an
- * exception. The endpoint exposes every record, so protect it with your own authentication.
+ * exception. A caller can read and change every record, so protect the endpoint with your own authentication.
  * @throws CONFIG_INVALID if `replica` is not a replica or `body` is not a string (stringify a parsed body)
  * @example
  * ```ts
@@ -23,12 +21,13 @@ export async function handlePeerRequest(
     isText('body', body),
   )
   try {
-    if (body.length > REQUEST_LENGTH_MAX) return { status: 413, body: '{"error":"TOO_LONG"}' }
+    if (body.length > PEER_MESSAGE_BYTES_MAX) return { status: 413, body: '{"error":"TOO_LONG"}' }
     return { status: 200, body: JSON.stringify(await replica.answer(JSON.parse(body))) }
   } catch (error) {
     const fallback = error instanceof SyntaxError ? 'PAYLOAD_INVALID' : 'INTERNAL'
     const code = isHoldfastError(error) ? error.code : fallback
     const status = code === 'PAYLOAD_INVALID' || code === 'CONFIG_INVALID' ? 400 : 503
-    return { status, body: JSON.stringify({ error: code }) }
+    const message = code === 'CONFIG_INVALID' ? (error as Error).message : undefined
+    return { status, body: JSON.stringify({ error: code, message }) }
   }
 }

@@ -1,9 +1,9 @@
 import * as v from 'valibot'
 import { parseHttpAddress } from '../../../core/text/secrets.ts'
-import { anySignal } from '../../../core/time/abort.ts'
 import { isObject, isUrl } from '../../../core/validation/arguments.ts'
 import { durationMs, functionOf, resolveOptions, valueThat } from '../../../core/validation/option-schemas.ts'
-import type { PeerLink } from '../peer-link.ts'
+import { postJson } from '../../../primitives/http/post-json.ts'
+import { PEER_MESSAGE_BYTES_MAX, type PeerLink } from '../peer-link.ts'
 
 const HttpPeerOptions = v.object({
   /** The address at which the peer's application calls `handlePeerRequest`. */
@@ -19,7 +19,8 @@ const HttpPeerOptions = v.object({
 export type HttpPeerOptions = v.InferInput<typeof HttpPeerOptions>
 
 /**
- * Creates a link that sends each request to the peer as an HTTP POST.
+ * Creates a link that sends each request to the peer as an HTTP POST. It follows no redirect, and reads at most
+ * 64 MiB of an answer.
  * @throws CONFIG_INVALID
  * @example
  * ```ts
@@ -27,24 +28,20 @@ export type HttpPeerOptions = v.InferInput<typeof HttpPeerOptions>
  * ```
  */
 export function httpPeer(options: HttpPeerOptions): PeerLink {
-  const {
-    url,
-    headers,
-    timeoutMs,
-    fetch: call = fetch,
-  } = resolveOptions('httpPeer', HttpPeerOptions, options)
+  const { url, ...request } = resolveOptions('httpPeer', HttpPeerOptions, options)
   const address = parseHttpAddress(url)
   return {
     async ask(question, { signal }) {
-      const response = await call(address.url, {
-        method: 'POST',
-        headers: { 'content-type': 'application/json', ...address.headers, ...headers },
-        body: JSON.stringify(question),
-        signal: anySignal(signal, AbortSignal.timeout(timeoutMs)) as AbortSignal,
+      const body = JSON.stringify(question)
+      const { status, text } = await postJson(address, {
+        ...request,
+        body,
+        maxAnswerBytes: PEER_MESSAGE_BYTES_MAX,
+        signal,
       })
-      if (!response.ok)
-        throw new Error(`the peer returned HTTP ${response.status}: ${(await response.text()).slice(0, 200)}`)
-      return response.json()
+      if (status < 200 || status > 299)
+        throw new Error(`the peer returned HTTP ${status}: ${text.slice(0, 300)}`)
+      return JSON.parse(text)
     },
   }
 }

@@ -413,17 +413,17 @@ begin
 end $holdfast$;
 create table "holdfast_replica_record" (
   collection text not null,
-  record_key text not null,
+  record_key text collate "C" not null,
   vector text not null,
   siblings text not null,
   dead integer not null,
-  bucket integer not null,
+  key_hash bigint not null,
   digest bigint not null,
   changed_at_ms bigint not null,
   retention_ms bigint not null default 0,
   primary key (collection, record_key)
 );
-create index "holdfast_replica_record_bucket" on "holdfast_replica_record" (bucket, collection, record_key, digest);
+create index "holdfast_replica_record_hash" on "holdfast_replica_record" (key_hash, digest);
 create index "holdfast_replica_record_dead" on "holdfast_replica_record" ((changed_at_ms + retention_ms)) where dead = 1;
 create table "holdfast_replica_member" (
   replica text primary key,

@@ -288,14 +288,14 @@ create table if not exists "holdfast_replica_record" (
   vector text not null,
   siblings text not null,
   dead integer not null,
-  bucket integer not null,
+  key_hash integer not null,
   digest integer not null,
   changed_at_ms integer not null,
   retention_ms integer not null default 0,
   primary key (collection, record_key)
 );
 --> statement-breakpoint
-create index if not exists "holdfast_replica_record_bucket" on "holdfast_replica_record" (bucket, collection, record_key, digest);
+create index if not exists "holdfast_replica_record_hash" on "holdfast_replica_record" (key_hash, digest);
 --> statement-breakpoint
 create index if not exists "holdfast_replica_record_dead" on "holdfast_replica_record" ((changed_at_ms + retention_ms)) where dead = 1;
 --> statement-breakpoint

@@ -1,0 +1,55 @@
+import { expect, it } from 'vitest'
+import { startFixture } from '../../../../../test/support/process.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import { openMember } from './http-member.ts'
+
+const RECORDS = 100_000
+
+it(`a new member fetches ${RECORDS} records in a small heap and across a kill, and then only changes`, {
+  timeout: 600_000,
+}, async () => {
+  const options = {
+    members: ['office', 'shop'],
+    collections: { order: { merge: 'last-writer-wins' } },
+  } as const
+  const office = await openMember('sqlite', { id: 'office', ...options })
+  const shop = await openMember('postgres', { id: 'shop', ...options })
+  const write = ({ hf, replica }: typeof shop, from: number, count: number) =>
+    hf.transaction(async (tx) => {
+      for (let n = from; n < from + count; n++)
+        await replica.put(tx, 'order', `order-${n}`, { n, note: 'x'.repeat(300) })
+    })
+  await office.pull(shop)
+  for (let n = 0; n < RECORDS; n += 1_000) await write(office, n, 1_000)
+
+  const env = { NODE_OPTIONS: '--max-old-space-size=48' }
+  const start = () =>
+    startFixture(new URL('new-member.fixture.ts', import.meta.url), { args: [shop.url, office.address], env })
+  const [stored] = await office.query(
+    'select sum(length(record_key || vector || siblings)) as bytes from holdfast_replica_record',
+  )
+  const first = start()
+  await until(() => office.traffic.bytes > Number(stored?.bytes) * 0.6)
+  await first.kill()
+  expect((await shop.replica.status()).records).toBeLessThan(RECORDS)
+  const second = start()
+  await until(async () => (await shop.replica.staleness()).staleMs !== null)
+  await second.kill()
+  expect((await shop.replica.status()).records).toBe(RECORDS)
+  expect(office.traffic.bytes).toBeLessThan(Number(stored?.bytes) * 1.45)
+
+  for (const [writer, reader] of [
+    [office, shop],
+    [shop, office],
+  ] as const) {
+    await write(writer, RECORDS - 50, 100)
+    Object.assign(writer.traffic, { requests: 0, bytes: 0 })
+    await reader.pull(writer)
+    expect(writer.traffic.requests).toBeLessThanOrEqual(5)
+    expect(writer.traffic.bytes).toBeLessThanOrEqual(100_000)
+    // Only equal checksums end a pull after one request.
+    writer.traffic.requests = 0
+    await reader.pull(writer)
+    expect(writer.traffic.requests).toBe(1)
+  }
+})
