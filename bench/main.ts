@@ -14,6 +14,7 @@ const BENCHES: Readonly<Record<string, () => Promise<{ bench: Bench }>>> = {
   jobs: () => import('./jobs/bench.ts'),
   'two-phase': () => import('./two-phase/bench.ts'),
   shards: () => import('./shards/bench.ts'),
+  replicas: () => import('./replicas/bench.ts'),
   thrift: () => import('./thrift/bench.ts'),
   race: () => import('./race/bench.ts'),
   hunt: () => import('./hunt/bench.ts'),
