@@ -54,6 +54,8 @@ const ONLY_IN_FULL_RUN = [
   '**/workflows/two-phase/{failover,killed-and-down}.fault.test.ts',
   '**/cli/locks-engines.e2e.test.ts',
   'test/shards/servers.fault.test.ts',
+  // Bursts of callbacks on every library.
+  `${LIBRARIES}/bursts.e2e.test.ts`,
   // A migration of a million rows.
   '**/store/migrations/under-load.fault.test.ts',
   // The plans for a large backlog.

@@ -18,6 +18,7 @@ import type {
   PreparedEngine,
   SendToDriver,
   Session,
+  SizedPool,
   Statements,
   SyncMembership,
 } from '../../store/engine/engine.ts'
@@ -37,9 +38,9 @@ interface Direct {
   readonly engine: Engine
   readonly pool?: PgPoolLike
   readonly server?: ServerLink
-  /** Limits the library's transactions, so that lease renewals do not wait behind a hundred sagas. */
-  readonly permits?: PrioritySemaphore
 }
+
+const permitsOfPool = new WeakMap<SizedPool, PrioritySemaphore>()
 
 export class AdapterEngine<Tx> implements Engine {
   readonly dialect: Engine['dialect']
@@ -97,6 +98,11 @@ export class AdapterEngine<Tx> implements Engine {
     return this.#direct?.pool
   }
 
+  get callbackPool(): SizedPool | undefined {
+    const { database, pool, libraryPool } = this.#adapter
+    return database === 'postgres' ? ((pool ?? libraryPool)?.() ?? this.pool) : undefined
+  }
+
   begin(options: BeginOptions): Session | Promise<Session> {
     if (this.#isClosed) throw new HoldfastError('STORE_CLOSED', undefined)
     const direct = (this.#poolOf ?? this.#adapter.open) && this.#requireDirect()
@@ -117,8 +123,7 @@ export class AdapterEngine<Tx> implements Engine {
   }
 
   get waiting(): number {
-    const permits = this.#onlyConnection ?? this.#direct?.permits
-    return (permits?.waiting ?? 0) + (this.#direct?.engine.waiting ?? 0)
+    return (this.#permits?.waiting ?? 0) + (this.#direct?.engine.waiting ?? 0)
   }
 
   listenClients() {
@@ -139,7 +144,7 @@ export class AdapterEngine<Tx> implements Engine {
   }
 
   async #beginInLibrary(options: BeginOptions, direct: Direct | undefined): Promise<Session> {
-    const permits = this.#onlyConnection ?? direct?.permits
+    const permits = options.application ? this.#permits : this.#onlyConnection
     const leave = await permits?.enter(options.deadline, { urgent: options.urgent })
     const open = (options.application && this.#options.transaction) || this.#adapter.transaction
     return LibrarySession.begin(
@@ -156,6 +161,19 @@ export class AdapterEngine<Tx> implements Engine {
     return work()
   }
 
+  /**
+   * Limits the transactions of callbacks. One connection stays free, so that lease renewals do not wait behind a
+   * hundred sagas, and so that a callback can read outside its `tx`.
+   */
+  get #permits(): PrioritySemaphore | undefined {
+    const pool = this.callbackPool
+    if (pool === undefined) return this.#onlyConnection
+    const permits =
+      permitsOfPool.get(pool) ?? new PrioritySemaphore(Math.max(1, (pool.options?.max ?? 10) - 1))
+    permitsOfPool.set(pool, permits)
+    return permits
+  }
+
   #requireDirect(): Direct {
     const direct = this.#findDirect()
     if (direct !== undefined) return direct
@@ -169,8 +187,7 @@ export class AdapterEngine<Tx> implements Engine {
     const pool = this.#poolOf?.()
     if (pool === undefined || pool === this.#direct?.pool) return this.#direct
     const engine = new PostgresEngine(pool, this.#options.prepare)
-    const permits = new PrioritySemaphore(Math.max(1, (pool.options?.max ?? 10) - 1))
-    this.#direct = { engine, pool, server: new ServerLink(createStore(engine)), permits }
+    this.#direct = { engine, pool, server: new ServerLink(createStore(engine)) }
     return this.#direct
   }
 }

@@ -1,3 +1,4 @@
+import type { SizedPool } from '../../store/engine/engine.ts'
 import type { DetectedTransaction } from '../../store/orm/link.ts'
 import type { PgPoolLike } from '../../store/postgres/postgres-client.ts'
 import type { Isolation } from '../../store/sql/dialect.ts'
@@ -35,6 +36,8 @@ export interface Adapter<Tx> {
   readonly name: string
   /** On `pglite` and `sqlite`, Holdfast runs one transaction at a time. */
   readonly database: 'postgres' | 'pglite' | 'sqlite'
+  /** The size of the library's pool, which limits concurrent callbacks. Default: the size of the option `pool`. */
+  readonly maxConnections?: number | undefined
   readonly transaction: OpenTransaction<Tx>
   /** Runs one statement in `tx`. An error must be the driver's error, or have it as its `cause`. */
   query(tx: Tx, statement: AdapterStatement): PromiseLike<AdapterResult>
@@ -43,7 +46,7 @@ export interface Adapter<Tx> {
   /** Sends the writes that the library has kept in memory. Holdfast calls this after each callback. */
   flush?(tx: Tx): PromiseLike<unknown>
   /**
-   * Makes later statements on `tx` fail. Holdfast calls this before it rolls back, because a part of the callback
+   * Makes later statements on `tx` fail. Holdfast calls this when the transaction ends, because a part of the callback
    * may still run. Omit it only if the library itself refuses statements after the end of a transaction.
    */
   revoke?(tx: Tx): void
@@ -70,8 +73,17 @@ export interface AdapterOptions<Tx> extends HoldfastOptions {
   readonly transaction?: OpenTransaction<Tx> | undefined
 }
 
+/** The two differ if the option `transaction` joins an enclosing transaction, whose code still needs its `tx`. */
+export interface Ends {
+  /** True once Holdfast has decided the outcome of the callback. */
+  callback(): boolean
+  /** True once the library is about to send COMMIT or ROLLBACK. */
+  transaction(): boolean
+}
+
 /** An adapter of this package. Unlike a public one, it can delay the COMMIT of the application (gate.ts). */
-export interface BuiltInAdapter<Tx> extends Omit<Adapter<Tx>, 'isTransaction' | 'transaction' | 'query'> {
+export interface BuiltInAdapter<Tx>
+  extends Omit<Adapter<Tx>, 'isTransaction' | 'transaction' | 'query' | 'maxConnections'> {
   /** The library's root object. */
   readonly root: object
   /**
@@ -92,6 +104,13 @@ export interface BuiltInAdapter<Tx> extends Omit<Adapter<Tx>, 'isTransaction' | 
   readonly hidesSql?: boolean
   /** Returns the library's own pool, or undefined until the library has created it. */
   readonly pool?: (() => PgPoolLike | undefined) | undefined
+  /** Returns the pool of the library's transactions, if it is known and `pool` does not return it. */
+  readonly libraryPool?: (() => SizedPool | undefined) | undefined
+  /**
+   * Returns the object for a callback, if the library's own `tx` would send statements after its transaction.
+   * It is a stand-in that ends with the callback, or `tx` itself, changed so that it ends with the transaction.
+   */
+  guard?(tx: Tx, ends: Ends): Tx
   /** Opens another connection to the library's SQLite file. */
   readonly open?: (() => SqliteDatabaseLike) | undefined
   /** Builds the library's transaction on a guarded connection of the store (borrowed-client.ts). */

@@ -1,8 +1,9 @@
 import * as v from 'valibot'
 import { unref } from '../../core/time/host-timers.ts'
-import { checkArguments, hasMethods } from '../../core/validation/arguments.ts'
+import { checkArguments, hasMethods, isCount } from '../../core/validation/arguments.ts'
 import { type EntriesOf, functionOf, valueThat } from '../../core/validation/option-schemas.ts'
 import { INTERNALS } from '../../core/validation/private-keys.ts'
+import type { SizedPool } from '../../store/engine/engine.ts'
 import { CommitGate } from '../../store/orm/gate.ts'
 import type { DetectedTransaction } from '../../store/orm/link.ts'
 import {
@@ -39,6 +40,8 @@ export function fromAdapter<Tx>(adapter: Adapter<Tx>, options?: AdapterOptions<N
     hasMethods('adapter', adapter, 'an adapter', 'transaction', 'query', 'isTransaction'),
     ['postgres', 'pglite', 'sqlite'].includes(adapter?.database) ||
       'adapter.database must be "postgres", "pglite" or "sqlite"',
+    adapter?.maxConnections === undefined ||
+      isCount('adapter.maxConnections', adapter.maxConnections, 1, 100_000),
   )
   const { name, database } = adapter
   const find = (tx: object): DetectedTransaction | undefined =>
@@ -58,6 +61,7 @@ export function fromAdapter<Tx>(adapter: Adapter<Tx>, options?: AdapterOptions<N
       database,
       root: adapter,
       hidesSql: true,
+      libraryPool: () => poolWithSize(adapter, adapter.maxConnections),
       find,
       transaction: (work, limits) => adapter.transaction(work, limits),
       query: (tx, statement) => adapter.query(tx, statement),
@@ -98,4 +102,12 @@ export function isPool(pool: unknown): boolean {
   return (
     typeof (pool as { connect?: unknown } | null)?.connect === 'function' && !('processID' in Object(pool))
   )
+}
+
+const pools = new WeakMap<object, SizedPool>()
+
+/** Describes the pool of `root`. Each `holdfast(root)` gets the same object, so that all share one budget. */
+export function poolWithSize(root: object, max: number | string | undefined): SizedPool | undefined {
+  if (!pools.has(root) && Number(max) >= 1) pools.set(root, { options: { max: Number(max) } })
+  return pools.get(root)
 }

@@ -114,7 +114,7 @@ export class LibrarySession<Tx> implements Session {
           `pass an open ${adapter.name} transaction of this database to work`,
         owners.get(tx as object)?.hasEnded !== false || 'open a new transaction for each call',
       )
-      this.#mayBeJoined = adapter.database !== 'sqlite'
+      this.#mayBeJoined = true
     }
     this.#isMarked = application && (server !== undefined || adapter.hidesSql === true)
     if (adapter.database === 'sqlite') {
@@ -142,7 +142,6 @@ export class LibrarySession<Tx> implements Session {
   async enter<T>(scope: OwnScope, work: () => Promise<T>): Promise<T> {
     const { tx, inContext } = this.#opened
 
-    scope.handle = tx
     owners.set(tx as object, scope)
     this.#hasEntered = true
     this.#isCallbackRunning = true
@@ -151,6 +150,10 @@ export class LibrarySession<Tx> implements Session {
       scope.assertOpen()
       this.#gate = link?.gate
       this.#allowEnds = refuseEnds(scope, this.#gate, this.#adapter.handleOf?.(tx))
+      const endsBefore = this.#gate?.ends
+      const ends = { callback: () => this.#isDecided, transaction: () => this.#gate?.ends !== endsBefore }
+      scope.handle = this.#adapter.guard?.(tx, ends) ?? tx
+      owners.set(scope.handle as object, scope)
       const result = await inContext(work)
       scope.assertOpen()
       await inContext(() => this.#adapter.flush?.(tx))
@@ -202,6 +205,7 @@ export class LibrarySession<Tx> implements Session {
   async commit(): Promise<void> {
     if (this.#isQueryOnly) await this.#run('pragma query_only = off')
     this.#isDecided = true
+    this.#revokeAtCommit()
     this.#opened.decision.resolve()
     await this.#opened.ended.catch((error: unknown) => Promise.reject(this.#translate(error, 'commit')))
     // A statement that the callback did not await may have failed after `verify`.
@@ -209,12 +213,26 @@ export class LibrarySession<Tx> implements Session {
       throw new HoldfastError('TRANSACTION_ABORTED', undefined)
   }
 
+  /** A statement that the callback did not await would otherwise follow the COMMIT, outside the transaction. */
+  #revokeAtCommit(): void {
+    if (!this.#hasEntered) return
+    const { tx, ended } = this.#opened
+    const { revoke, find } = this.#adapter
+    this.#gate?.revokeUntil(ended)
+    if (revoke === undefined) return
+    const revokeIfEnded = (): void => {
+      if (find(tx as object) === undefined) revoke(tx)
+    }
+    if (this.#mayBeJoined) ended.then(revokeIfEnded, revokeIfEnded)
+    else revoke(tx)
+  }
+
   async rollback(): Promise<void> {
     if (this.#isQueryOnly) await this.#run('pragma query_only = off')
     if (this.#isCallbackRunning) await this.cancel()
     if (this.#isCallbackRunning && this.#adapter.hidesSql) await this.#check().catch(() => {})
     // If the enclosing code catches the error, it must not commit half of the callback's writes.
-    if (this.#mayBeJoined) await this.#run(FAIL).catch(() => {})
+    if (this.#mayBeJoined && this.#adapter.database !== 'sqlite') await this.#run(FAIL).catch(() => {})
     this.release()
     await this.#opened.ended.catch(() => {}) // rejects with the reason that `release` has passed
   }

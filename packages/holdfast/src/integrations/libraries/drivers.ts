@@ -43,6 +43,33 @@ export async function queryPglite(
   return { rows, rowCount: returnsRows ? rows.length : affectedRows }
 }
 
+/**
+ * Returns a stand-in for a pooled `pg` client, which the pool hands to others after the transaction. It rejects
+ * the statements that `isRefused` selects. Properties that are set on it do not reach the client.
+ */
+export function guardPg(client: Foreign, isRefused: (text: string) => boolean): Foreign {
+  function query(config: Foreign, ...rest: Foreign[]): unknown {
+    if (!isRefused(config?.text ?? config)) return client.query(config, ...rest)
+    if (typeof config?.submit === 'function') throw transactionEndedError()
+    const callback = typeof rest.at(-1) === 'function' ? rest.at(-1) : config?.callback
+    if (callback === undefined) return Promise.reject(transactionEndedError())
+    return queueMicrotask(() => callback(transactionEndedError()))
+  }
+  return new Proxy<Foreign>(
+    { query },
+    {
+      getPrototypeOf: () => Object.getPrototypeOf(client),
+      has: (_, key) => key in client,
+      get(own, key) {
+        if (Object.hasOwn(own, key)) return own[key]
+        return typeof client[key] === 'function' && key !== 'constructor'
+          ? client[key].bind(client)
+          : client[key]
+      },
+    },
+  )
+}
+
 /** Older versions of PGlite do not close a transaction that they roll back. */
 export function revokePglite(tx: Foreign): void {
   for (const method of ['query', 'exec', 'sql']) tx[method] = () => Promise.reject(transactionEndedError())

@@ -1,4 +1,4 @@
-import type { AdapterOptions, BuiltInAdapter } from '../../api/adapter/adapter.ts'
+import type { AdapterOptions, BuiltInAdapter, Ends } from '../../api/adapter/adapter.ts'
 import { connect, isPool } from '../../api/adapter/from-adapter.ts'
 import { sendThrough } from '../../api/adapter/library-session.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
@@ -7,8 +7,9 @@ import { borrowedClients } from '../../store/engine/borrowed-client.ts'
 import { disconnectPg, isSyncSqlite, ofDriver } from '../../store/orm/drivers.ts'
 import { unsupportedDriver } from '../../store/orm/link.ts'
 import type { Foreign } from '../../store/orm/watch.ts'
+import { controlOf, endsTransaction } from '../../store/sql/control.ts'
 import { findInCallbacks } from './callback-transactions.ts'
-import { queryPglite, queryPostgresJs, reopen, requirePostgresJs4, revokePglite } from './drivers.ts'
+import { guardPg, queryPglite, queryPostgresJs, reopen, requirePostgresJs4, revokePglite } from './drivers.ts'
 import { watchWrites } from './outside-writes.ts'
 
 const name = 'Drizzle'
@@ -66,11 +67,13 @@ function onPostgres(db: Foreign, session: Foreign): DriverPart {
 
 function driverOf(
   client: Foreign,
-): Required<Pick<DriverPart, 'database' | 'query'>> & Pick<DriverPart, 'pool' | 'revoke' | 'disconnect'> {
+): Required<Pick<DriverPart, 'database' | 'query'>> &
+  Pick<DriverPart, 'pool' | 'libraryPool' | 'guard' | 'revoke' | 'disconnect'> {
   if (typeof client?.unsafe === 'function' && typeof client.options?.transform === 'object') {
     requirePostgresJs4(client)
     return {
       database: 'postgres',
+      libraryPool: () => client,
       query: (tx, statement) => queryPostgresJs(client, clientOf(tx), statement),
     }
   }
@@ -86,8 +89,30 @@ function driverOf(
     database: 'postgres',
     pool: () => client,
     query: (tx, { text, values }) => clientOf(tx).query(text, values),
+    guard: guardSession,
     disconnect: (tx) => disconnectPg(clientOf(tx)),
   }
+}
+
+/** The pooled client behind each guarded client. */
+const guarded = new WeakMap<object, object>()
+
+/** Changes the transaction's own session, which also protects services that find `tx` in their context. */
+function guardSession(tx: Foreign, ends: Ends): unknown {
+  const { client } = tx.session
+  if (guarded.has(client)) return tx
+  let isReleased = false
+  // Drizzle sends its COMMIT and ROLLBACK through the same session.
+  const isRefused = (text: string) =>
+    isReleased || (ends.transaction() && !endsTransaction(controlOf(text, 'postgres')))
+  tx.session.client = Object.assign(guardPg(client, isRefused), {
+    release(error: unknown) {
+      isReleased = true
+      client.release(error)
+    },
+  })
+  guarded.set(tx.session.client, client)
+  return tx
 }
 
 /**
@@ -141,5 +166,6 @@ function copyOf(session: Foreign, client: object): Foreign {
 }
 
 function clientOf(tx: Foreign): Foreign {
-  return tx?.session?.client
+  const client = tx?.session?.client
+  return guarded.get(client) ?? client
 }

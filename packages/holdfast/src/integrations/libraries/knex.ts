@@ -1,6 +1,6 @@
 import type { Knex } from 'knex'
 import type { AdapterOptions } from '../../api/adapter/adapter.ts'
-import { connect } from '../../api/adapter/from-adapter.ts'
+import { connect, poolWithSize } from '../../api/adapter/from-adapter.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import type { Foreign } from '../../store/orm/watch.ts'
@@ -44,6 +44,7 @@ export function holdfast(knex: Knex, options?: AdapterOptions<Knex.Transaction>)
       name: 'Knex',
       database,
       root: knex,
+      libraryPool: () => poolWithSize(knex.client, knex.client.pool?.max),
       transaction: (work) => knex.transaction(work),
       query: queryKnex,
       clientOf: (trx: Foreign) => trx.client.acquireConnection(),

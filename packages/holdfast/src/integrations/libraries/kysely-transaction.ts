@@ -1,4 +1,4 @@
-import type { AdapterResult, AdapterStatement } from '../../api/adapter/adapter.ts'
+import type { AdapterResult, AdapterStatement, Ends } from '../../api/adapter/adapter.ts'
 import { deferred } from '../../core/time/deferred.ts'
 import { transactionEndedError } from '../../store/orm/gate.ts'
 import {
@@ -41,11 +41,42 @@ function resultOf({ rows = [], numAffectedRows }: Foreign): AdapterResult {
   return { rows, rowCount: Number(numAffectedRows ?? rows.length) }
 }
 
-export function revokeKysely(trx: Foreign): void {
+export function guardKysely(trx: Foreign, ends: Ends): Foreign {
   const executor = trx.getExecutor()
   // In newer Kysely versions, the executor itself rejects statements after the transaction has ended.
-  if (executor.constructor.name === 'DefaultQueryExecutor')
-    executor.provideConnection = () => Promise.reject(transactionEndedError())
+  if (executor.constructor.name === 'DefaultQueryExecutor') guardExecutor(executor, ends)
+  if (typeof trx.savepoint === 'function') guardSavepoints(trx, ends)
+  return trx
+}
+
+/** A savepoint of a controlled transaction, as MikroORM uses it, does not notice the end of that transaction. */
+function guardSavepoints(trx: Foreign, ends: Ends): void {
+  trx.savepoint = (name: string) => ({
+    async execute() {
+      if (ends.transaction()) throw transactionEndedError()
+      const nested = await Object.getPrototypeOf(trx).savepoint.call(trx, name).execute()
+      const executor = guardExecutor(nested.getExecutor(), ends)
+      // This executor is a wrapper, whose queries do not pass its own `provideConnection`.
+      const { executeQuery } = executor
+      executor.executeQuery = (...given: unknown[]) =>
+        ends.transaction() ? Promise.reject(transactionEndedError()) : executeQuery.apply(executor, given)
+      guardSavepoints(nested, ends)
+      return nested
+    },
+  })
+}
+
+function guardExecutor(executor: Foreign, ends: Ends): Foreign {
+  const original = Object.getPrototypeOf(executor)
+  // A statement may wait for the connection, so the check comes when it is the statement's turn.
+  executor.provideConnection = (use: (connection: unknown) => unknown) =>
+    original.provideConnection.call(executor, (connection: unknown) =>
+      ends.transaction() ? Promise.reject(transactionEndedError()) : use(connection),
+    )
+  // `tx.withSchema(…)` and its siblings copy the executor.
+  for (const method of ['withPlugin', 'withPlugins', 'withPluginAtFront', 'withoutPlugins'])
+    executor[method] = (...given: unknown[]) => guardExecutor(original[method].apply(executor, given), ends)
+  return executor
 }
 
 export function ofKysely(trx: Foreign): DetectedTransaction {

@@ -6,9 +6,9 @@ import type { Foreign } from '../../store/orm/watch.ts'
 import { hiddenClient, withHiddenClient } from './hidden-client.ts'
 import {
   databaseOfKysely,
+  guardKysely,
   ofKysely,
   queryKysely,
-  revokeKysely,
   trackTransactionEnds,
 } from './kysely-transaction.ts'
 import { watchWrites } from './outside-writes.ts'
@@ -53,7 +53,7 @@ export function holdfast<Tx>(db: Kysely<Tx>, options?: AdapterOptions<NoInfer<Tx
       transaction: (work) => withHiddenClient(options?.pool, work, (run) => db.transaction().execute(run)),
       clientOf: hiddenClient,
       query: queryKysely,
-      revoke: revokeKysely,
+      guard: guardKysely,
       find: (tx: Foreign) => (tx.getExecutor?.().adapter === adapter ? ofKysely(tx) : undefined),
       poolExample: POOL_EXAMPLE,
     },

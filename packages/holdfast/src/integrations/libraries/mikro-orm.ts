@@ -1,5 +1,5 @@
 import type { AdapterOptions } from '../../api/adapter/adapter.ts'
-import { connect } from '../../api/adapter/from-adapter.ts'
+import { connect, poolWithSize } from '../../api/adapter/from-adapter.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { noTransaction, unsupportedDriver } from '../../store/orm/link.ts'
@@ -7,7 +7,7 @@ import type { Foreign } from '../../store/orm/watch.ts'
 import { releaseLostConnections } from './drivers.ts'
 import { hiddenClient, withHiddenClient } from './hidden-client.ts'
 import { ofKnex, queryKnex } from './knex-transaction.ts'
-import { ofKysely, queryKysely, revokeKysely } from './kysely-transaction.ts'
+import { guardKysely, ofKysely, queryKysely } from './kysely-transaction.ts'
 
 const name = 'MikroORM'
 
@@ -40,6 +40,7 @@ export function holdfast<Em extends { transactional: unknown }>(
       name,
       database,
       root,
+      libraryPool: () => poolWithSize(driver, poolSizeOf(root.config)),
       async transaction(work) {
         const pool = database === 'postgres' && (await root.getConnection().getNativeClient?.())
         releaseLostConnections(pool)
@@ -55,9 +56,9 @@ export function holdfast<Em extends { transactional: unknown }>(
       },
       handleOf: (em) => (isKysely(contextOf(em)) ? undefined : contextOf(em)),
       flush: (em) => em.flush(),
-      revoke(em) {
-        const trx = em.getTransactionContext()
-        if (isKysely(trx)) revokeKysely(trx)
+      guard(em, ends) {
+        if (isKysely(contextOf(em))) guardKysely(contextOf(em), ends)
+        return em
       },
       find(em: Foreign) {
         if (em.getDriver?.() !== driver) return undefined
@@ -67,6 +68,12 @@ export function holdfast<Em extends { transactional: unknown }>(
     },
     options,
   )
+}
+
+/** The driver's options go to Knex (MikroORM 6) or to pg (MikroORM 7). Both open ten connections by default. */
+function poolSizeOf(config: Foreign): number {
+  const ofDriver = config.get('driverOptions')
+  return ofDriver?.pool?.max ?? ofDriver?.max ?? config.get('pool')?.max ?? 10
 }
 
 function databaseOf(driver: object): 'postgres' | 'sqlite' {

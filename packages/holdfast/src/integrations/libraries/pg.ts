@@ -6,6 +6,7 @@ import { checkArguments } from '../../core/validation/arguments.ts'
 import { borrowedClients } from '../../store/engine/borrowed-client.ts'
 import { disconnectPg, ofDriver } from '../../store/orm/drivers.ts'
 import type { PgPoolLike } from '../../store/postgres/postgres-client.ts'
+import { guardPg } from './drivers.ts'
 import { isWrite, watchWrites } from './outside-writes.ts'
 
 const clientsOfPool = new WeakMap<object, WeakSet<object>>()
@@ -44,6 +45,7 @@ export function holdfast(
       clientOf: (client) => client,
       lend: (client) => client as PoolClient,
       query: (tx, { text, values }) => tx.query(text, values),
+      guard: (client, ends) => Object.assign(guardPg(client, ends.callback), { release() {} }),
       disconnect: disconnectPg,
       find: (tx) => (borrowedClients.has(tx) || clients.has(tx) ? ofDriver('pg', tx) : undefined),
     },

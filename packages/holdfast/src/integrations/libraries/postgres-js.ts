@@ -41,6 +41,7 @@ export function holdfast<Types extends Record<string, unknown>>(
       ...driver,
       name,
       root: sql,
+      libraryPool: () => sql,
       handleOf: (tx) => tx,
       hidesSql: true,
       transaction: (work) => sql.begin(work),

@@ -1,7 +1,8 @@
 import type { AdapterOptions } from '../../api/adapter/adapter.ts'
-import { connect } from '../../api/adapter/from-adapter.ts'
+import { connect, poolWithSize } from '../../api/adapter/from-adapter.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
+import type { SizedPool } from '../../store/engine/engine.ts'
 import { unsupportedDriver } from '../../store/orm/link.ts'
 import type { Foreign } from '../../store/orm/watch.ts'
 import { releaseLostConnections } from './drivers.ts'
@@ -55,6 +56,7 @@ export function holdfast<Client extends { $transaction: unknown; $queryRawUnsafe
       name: 'Prisma',
       database,
       root,
+      libraryPool: () => poolOf(root._engineConfig?.adapter),
       transaction: (work, { timeoutMs }) =>
         withHiddenClient(options?.pool, work, (run) =>
           root.$transaction(run, {
@@ -70,4 +72,9 @@ export function holdfast<Client extends { $transaction: unknown; $queryRawUnsafe
     },
     options,
   )
+}
+
+/** `PrismaPg` takes a `pg.Pool`, or the options from which it creates one. */
+function poolOf(adapter: Foreign): SizedPool | undefined {
+  return adapter?.externalPool ?? (adapter?.config && poolWithSize(adapter, adapter.config.max ?? 10))
 }

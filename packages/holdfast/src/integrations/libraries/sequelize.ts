@@ -1,5 +1,5 @@
 import type { AdapterOptions } from '../../api/adapter/adapter.ts'
-import { connect } from '../../api/adapter/from-adapter.ts'
+import { connect, poolWithSize } from '../../api/adapter/from-adapter.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { ofDriver } from '../../store/orm/drivers.ts'
@@ -49,6 +49,7 @@ export function holdfast<Tx>(sequelize: Sequelize<Tx>, options?: AdapterOptions<
       clientOf: (tx: Foreign) => tx.connection,
       handleOf: (tx) => tx,
       root,
+      libraryPool: () => poolWithSize(root, root.connectionManager.config.pool.max),
       transaction: (work) => root.transaction(work),
       async query(transaction, { text, values }) {
         // With `bind`, Sequelize would also rewrite the `$$` of a function body.

@@ -1,11 +1,12 @@
 import type { DataSource, EntityManager } from 'typeorm'
-import type { AdapterOptions, BuiltInAdapter } from '../../api/adapter/adapter.ts'
+import type { AdapterOptions, BuiltInAdapter, Ends } from '../../api/adapter/adapter.ts'
 import { connect } from '../../api/adapter/from-adapter.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { borrowedClients } from '../../store/engine/borrowed-client.ts'
 import type { SendToDriver } from '../../store/engine/engine.ts'
 import { disconnectPg, ofDriver, sendToSqlite } from '../../store/orm/drivers.ts'
+import { transactionEndedError } from '../../store/orm/gate.ts'
 import { type DetectedTransaction, noTransaction, unsupportedDriver } from '../../store/orm/link.ts'
 import { type Foreign, watch } from '../../store/orm/watch.ts'
 import { reopen } from './drivers.ts'
@@ -64,6 +65,7 @@ export function holdfast(
       database: type === 'postgres' ? type : 'sqlite',
       root,
       transaction: (work) => source.transaction(work),
+      guard: (tx, ends) => guardManager(source, tx, ends),
       clientOf: (tx: Foreign) => tx.queryRunner?.databaseConnection,
       async query(tx, { text, values }) {
         const { records = [], affected } = await (tx as Foreign).queryRunner.query(text, values, true)
@@ -77,6 +79,35 @@ export function holdfast(
     options,
   )
 }
+
+/**
+ * Returns an entity manager on a stand-in for the query runner. The runner itself stays usable after its
+ * transaction: for subscribers, until the application releases it, and on SQLite for the whole process.
+ */
+function guardManager(source: DataSource, tx: Foreign, ends: Ends): EntityManager {
+  const runner = tx.queryRunner ?? tx
+  let manager: EntityManager | undefined
+  const standIn = new Proxy(runner, {
+    get(_, key) {
+      if (key === 'manager') return manager
+      if (!ends.callback()) return runner[key]
+      if (key === 'isReleased') return true
+      return STATEMENTS.has(key) ? () => Promise.reject(transactionEndedError()) : runner[key]
+    },
+    // A new entity manager registers itself with its runner.
+    set: (_, key, value) => key === 'manager' || Reflect.set(runner, key, value),
+  })
+  manager = source.createEntityManager(standIn)
+  return manager
+}
+
+const STATEMENTS: ReadonlySet<unknown> = new Set([
+  'query',
+  'stream',
+  'startTransaction',
+  'commitTransaction',
+  'rollbackTransaction',
+])
 
 function ofRunner(runner: Foreign): DetectedTransaction {
   if (!runner.isTransactionActive || runner.isReleased) throw noTransaction(name)

@@ -24,12 +24,17 @@ const holdersOfPool = new WeakMap<object, Set<PoolTurns>>()
  */
 export function maxCallbackConnections(store: Store): number {
   if (store.dialect.singleWriter) return 1
-  const max = engineOf(store).pool?.options?.max
+  const max = callbackPoolOf(store)?.options?.max
   return max === undefined ? Number.POSITIVE_INFINITY : Math.max(1, max - (max >= 4 ? 2 : 1))
 }
 
 export function poolOf(store: Store): object {
-  return engineOf(store).pool ?? store
+  return callbackPoolOf(store) ?? store
+}
+
+function callbackPoolOf(store: Store) {
+  const { callbackPool, pool } = engineOf(store)
+  return callbackPool ?? pool
 }
 
 /** The turns of one holder on one pool. */
@@ -115,7 +120,9 @@ export class PoolTurns {
     if (this.#waiters.size === 0) return
     this.#alarm = after(this.#store.clock, REPORT_MS, () => {
       const reason = `no connection has become free for ${REPORT_MS} ms; these callbacks hold ${this.#held} of the ${this.#total} that all background work shares`
-      this.#waiting?.failed(new Error(`${reason}; enlarge the pool, or shorten the slow callbacks`))
+      const { library } = engineOf(this.#store)
+      const pool = library === undefined ? 'the pool' : `the pool of ${library.name}`
+      this.#waiting?.failed(new Error(`${reason}; enlarge ${pool}, or shorten the slow callbacks`))
     })
   }
 }

@@ -11,9 +11,16 @@ import type { StatementPromise } from './statement-promise.ts'
  * The interface of a database adapter. It covers only the behavior specific to a database and its driver.
  * `createStore` adds retries, nesting, hooks and timeouts. See `dialect.ts` to add a database.
  */
+/** Identifies a pool of connections, and has its size as `pg.Pool` and postgres.js do. */
+export interface SizedPool {
+  readonly options?: { readonly max?: number | undefined }
+}
+
 export interface Engine {
   /** The pool from which the engine takes its connections, if it has one. Other engines may share it. */
-  readonly pool?: { readonly options?: { readonly max?: number | undefined } } | undefined
+  readonly pool?: SizedPool | undefined
+  /** The pool from which the application's callbacks get their connections. Default: `pool`. */
+  readonly callbackPool?: SizedPool | undefined
   readonly dialect: Dialect
   /**
    * Opens a transaction. The session may delay BEGIN until the first statement.

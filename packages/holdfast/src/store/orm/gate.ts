@@ -59,7 +59,7 @@ export class CommitGate {
     return this.#held !== undefined
   }
 
-  /** Refuses the statements that queue up behind the coming ROLLBACK, because each would commit by itself. */
+  /** Refuses the statements that queue up behind the coming COMMIT or ROLLBACK, because each would commit by itself. */
   revokeUntil(ended: Promise<unknown>): void {
     this.#isRevoked = true
     // A library may roll back without a statement.

@@ -1,6 +1,7 @@
 /** The contract of every adapter. `connections.fault.test.ts` adds the faults of a server. */
+import { AsyncLocalStorage } from 'node:async_hooks'
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { type Holdfast, silentLog } from 'holdfast'
+import { type ContextCarrier, type Holdfast, silentLog } from 'holdfast'
 import { idempotent, sagaStep } from 'holdfast/http'
 import { createLocks, fence, lockRows, mergeVersioned, readVersioned, updateVersioned } from 'holdfast/lock'
 import { advance } from 'holdfast/testing'
@@ -24,8 +25,27 @@ const token = (token: bigint) => ({ resource: 'r', token, holder: 'h' })
 const outcome = async (call: () => unknown) => call()
 const REFUSED = { code: expect.stringMatching(/^(CONFIG_INVALID|TRANSACTION_STATE)$/) }
 
-describe.each(setups)('$version $name on $driver', (setup) => {
-  const { name, driver } = setup
+const tenant = new AsyncLocalStorage<unknown>()
+const context: ContextCarrier = {
+  capture: () => tenant.getStore() ?? 'acme',
+  restore: (id, run) => tenant.run(id, run),
+}
+/** The short run has options only for the adapters that leave their lent connection for them. */
+function optionsOf(name: string): string[] {
+  if (!process.env.HOLDFAST_TEST_SHORT)
+    return ['no option', 'transaction', 'context', 'transaction and context']
+  return name === 'pg' || name === 'drizzle' ? ['no option', 'transaction and context'] : ['no option']
+}
+const variants = setups
+  .flatMap((setup) => optionsOf(setup.name).map((options) => ({ ...setup, options })))
+  // Synchronous transactions cannot run callbacks, so these adapters refuse the option.
+  .filter(
+    ({ name, driver, options }) =>
+      !(driver === 'sqlite' && /^(sqlite|drizzle)/.test(name) && options.includes('transaction')),
+  )
+
+describe.each(variants)('$version $name on $driver with $options', (setup) => {
+  const { name, driver, options } = setup
   const isSqlite = driver === 'sqlite'
   /** The transactions that the application opens cannot await. */
   const isSync = isSqlite && /^(sqlite|drizzle)/.test(name)
@@ -60,7 +80,10 @@ describe.each(setups)('$version $name on $driver', (setup) => {
 
   beforeAll(async () => {
     place = await freshPlace(setup)
-    on = await connect(setup, place.at, 2)
+    on = await connect(setup, place.at, 2, (library) => ({
+      ...(options.includes('transaction') && { transaction: (work: Work) => library.transaction(work) }),
+      ...(options.includes('context') && { context }),
+    }))
     ;({ db, hf } = on)
     defined = define(hf)
     await createTables(on)
@@ -402,6 +425,57 @@ describe.each(setups)('$version $name on $driver', (setup) => {
     expect(await count('marks')).toBe(0)
   })
 
+  it.each(['COMMIT', 'ROLLBACK'])(
+    'refuses statements after %s, also during the next transaction',
+    async (end) => {
+      const kept: Foreign[] = []
+      const first = hf.transaction(async (tx) => {
+        kept.push(tx)
+        if (name === 'kysely') kept.push(tx.withSchema(isSqlite ? 'main' : 'public'))
+        if (!isSync) await db.nested(tx, (inner) => void kept.push(inner))
+        if (end === 'ROLLBACK') fail()
+      })
+      expect(await first.catch((error) => error)).toBe(end === 'ROLLBACK' ? undo : undefined)
+      let id = 0
+      async function expectRefusals(): Promise<void> {
+        for (const tx of kept) {
+          for (const write of [() => on.mark(tx, 'late'), () => db.insert(tx, ++id)]) {
+            const error: Foreign = await outcome(write).catch((error) => error)
+            expect(`${error?.message} ${error?.cause}`).toMatch(/transaction|released/i)
+          }
+        }
+      }
+      await expectRefusals()
+      await hf.transaction(async (tx) => {
+        await on.mark(tx, 'next')
+        await expectRefusals()
+      })
+      expect([await on.marks(), await count('item')]).toEqual([['next'], 0])
+    },
+  )
+
+  if (!isSqlite) {
+    it('lets no statement of a loop that was not awaited follow the COMMIT', async () => {
+      const write = (tx: Foreign) =>
+        outcome(() => db.raw(tx, 'insert into marks select txid_current()::text'))
+      let loops: Promise<unknown> | undefined
+      const ended = hf.transaction(async (tx) => {
+        async function loop(): Promise<void> {
+          for (let i = 0; i < 30; i++) await write(tx)
+        }
+        await write(tx)
+        loops = Promise.allSettled([loop(), loop()])
+      })
+      // On a lent connection, Holdfast notices the running statements and rolls back.
+      const commits = await ended.then(
+        () => 1,
+        () => 0,
+      )
+      await loops
+      expect(new Set(await on.marks()).size).toBe(commits)
+    })
+  }
+
   it('refuses writes in a read-only transaction', async () => {
     const readOnly = (work: Work) => hf.transaction(work, { readOnly: true })
     await readOnly((tx) => readVersioned(hf, tx, 'item', { id: 1 }))
@@ -467,7 +541,7 @@ describe.each(setups)('$version $name on $driver', (setup) => {
       for (const open of [other.db.transaction, other.hf.transaction])
         await expect(open((tx) => publish(tx))).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
       if (!needsPool(setup)) return
-      const mixed = db.connect(other.options)
+      const mixed = db.connect({ ...on.options, pool: other.options.pool })
       await expect(mixed.transaction(() => {})).rejects.toThrow('connected to another database')
       await mixed.close()
     })
@@ -497,7 +571,9 @@ describe.each(setups)('$version $name on $driver', (setup) => {
       })
       const { topic } = define(custom)
       await custom.transaction(async (tx) => {
-        expect(tx === opened[0]).toBe(true)
+        expect(opened).toHaveLength(1)
+        // These get a stand-in, because the library's object outlives its transaction.
+        expect(tx === opened[0]).toBe(name !== 'pg' && name !== 'typeorm')
         await topic.publish(tx, 'plain', 'k')
       })
       await expect(custom.transaction((tx) => topic.publish(tx, 'plain', 'k').then(fail))).rejects.toBe(undo)
@@ -508,6 +584,16 @@ describe.each(setups)('$version $name on $driver', (setup) => {
       })
       await Promise.all([custom.close(), onRoot.close()])
       expect(await stored()).toEqual([0, 2])
+    })
+
+    it('leaves an enclosing transaction usable after callbacks that have joined it', async () => {
+      await db.transaction(async (outer) => {
+        const joined = db.connect({ ...on.options, transaction: (work) => work(outer) })
+        for (const id of [1, 2]) await joined.transaction((tx) => db.insert(tx, id))
+        await db.insert(outer, 3)
+        await joined.close()
+      })
+      expect(await count('item')).toBe(3)
     })
 
     it('fails an enclosing transaction that the option has joined, even if the error is caught', async () => {

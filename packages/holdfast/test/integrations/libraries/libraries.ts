@@ -33,12 +33,12 @@ export interface Library {
   close(): unknown
 }
 
-/** `at` is the URL or the file of the database. `max` is the size of the library's pool. */
+/** `at` is the URL or the file of the database. `max` is the size of the library's pool, if not its default. */
 interface Place {
   readonly load: NodeJS.Require
   readonly driver: Driver
   readonly at: string
-  readonly max: number
+  readonly max: number | undefined
 }
 
 /**
@@ -61,7 +61,7 @@ function clientOf(place: Place): Foreign {
   if (driver === 'sqlite')
     return new (load('./package.json').workspaces ? load('libsql') : load('better-sqlite3'))(at)
   const postgres = load('postgres').default ?? load('postgres')
-  return postgres(at, { max, onnotice() {}, transform: postgres.camel })
+  return postgres(at, { ...(max && { max }), onnotice() {}, transform: postgres.camel })
 }
 
 const closeClient = (client: Foreign) => (client.end ? client.end() : client.close())
@@ -222,7 +222,7 @@ export const libraries = {
   async knex({ load, driver, at, max }) {
     const place =
       driver === 'pg'
-        ? { client: 'pg', connection: at, pool: { min: 0, max } }
+        ? { client: 'pg', connection: at, ...(max && { pool: { min: 0, max } }) }
         : { client: 'better-sqlite3', connection: { filename: at }, useNullAsDefault: true }
     const root = load('knex')({ ...place, log: { warn() {} } })
     return {
@@ -237,7 +237,7 @@ export const libraries = {
   },
 
   async sequelize({ load, at, max }) {
-    const root = new (load('sequelize').Sequelize)(at, { logging: false, pool: { max } })
+    const root = new (load('sequelize').Sequelize)(at, { logging: false, ...(max && { pool: { max } }) })
     const item = root.define('item', {}, { tableName: 'item', timestamps: false })
     const on = (tx: Foreign) => (tx === root ? {} : { transaction: tx })
     return {
@@ -256,7 +256,7 @@ export const libraries = {
       '@mikro-orm/better-sqlite' in load('./package.json').dependencies ? 'better-sqlite' : 'sqlite'
     const { MikroORM, EntitySchema } = load(`@mikro-orm/${driver === 'pg' ? 'postgresql' : sqlite}`)
     const item = new EntitySchema({ name: 'item', properties: { id: { type: 'integer', primary: true } } })
-    const place = driver === 'pg' ? { clientUrl: at, pool: { min: 0, max } } : { dbName: at }
+    const place = driver === 'pg' ? { clientUrl: at, ...(max && { pool: { min: 0, max } }) } : { dbName: at }
     const orm = await MikroORM.init({ ...place, entities: [item] })
     return {
       root: orm.em.fork(),
@@ -309,6 +309,7 @@ export const libraries = {
       })
     const adapter = {
       name: 'custom',
+      maxConnections: place.max,
       database: 'postgres',
       transaction,
       query: (tx: Foreign, { text, values }: Foreign) => tx.query(text, values),

@@ -76,13 +76,17 @@ export interface Connected extends AsyncDisposable {
 export async function connect(
   setup: Setup,
   at: string,
-  max: number,
-  given: AdapterOptions<Foreign> = {},
+  max: number | undefined,
+  given: AdapterOptions<Foreign> | ((db: Library) => AdapterOptions<Foreign>) = {},
 ): Promise<Connected> {
   const place = { load: loader(setup.version), driver: setup.driver, at, max }
   const db: Library = await libraries[setup.name](place)
   const ownPool = needsPool(setup) && db.pool === undefined ? poolOf(place) : undefined
-  const options = { log: silentLog, ...(needsPool(setup) && { pool: db.pool ?? ownPool }), ...given }
+  const options = {
+    log: silentLog,
+    ...(needsPool(setup) && { pool: db.pool ?? ownPool }),
+    ...(typeof given === 'function' ? given(db) : given),
+  }
   const hf = db.connect(options)
   const read = (text: string) => internalsOf('test', hf).store.read(text)
   return {
