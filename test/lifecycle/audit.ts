@@ -66,7 +66,7 @@ function* delivery(record: OrderRecord, { ledger, effects, deadLetters }: Outcom
     const actions = record.actions.flatMap((one) => (one.step?.includes(step) ? one.action : []))
     const mayGiveUp =
       actions.includes('messages.give-up') || failures(ledger, record, step).length >= MAX_ATTEMPTS
-    if (actions.includes('dead-letters.purge') || (mayGiveUp && had(record, 'data.erase'))) continue
+    if (actions.includes('dead-letters.purge')) continue
     const letter = deadLetters.find((one) => one.messageId === record.order.id && one.source.includes(step))
     if (!letter?.reason)
       yield ['accepted work takes effect', `"${step}" has neither an effect nor a dead letter`]

@@ -7,10 +7,10 @@ export const eraseCommand: Command = {
   name: 'erase',
   summary: "erase one person's payloads, results and errors",
   description:
-    'Ids and keys stay, so that nothing is repeated. Unfinished work keeps its data and is listed; the command then exits with 1. Brokers and backups keep their copies.',
+    'Ids and keys stay, so that nothing is repeated. Unfinished work, such as a dead letter, keeps its data and is listed; the command then exits with 1. Brokers and backups keep their copies.',
   options: {
     ...STORE_OPTIONS,
-    'message-key': { type: 'string', value: 'KEY', summary: 'the events and dead letters with this key' },
+    'message-key': { type: 'string', value: 'KEY', summary: 'the finished events with this key' },
     topic: { type: 'string', value: 'NAME', summary: 'with --message-key: only in this topic' },
     'saga-id': { type: 'string', value: 'ID', summary: 'this saga, with its children, forks and messages' },
     'saga-key': { type: 'string', value: 'KEY', summary: 'each saga whose option `key` returned this' },

@@ -94,19 +94,20 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
     const [before, other] = [await columnsWith(db, ADA), await columnsWith(db, BOB)]
     expect(new Set(before.map((column) => column.split('.')[0])).size).toBe(7)
 
+    await admin.run({ action: 'dead-letters.purge', filter: { key: 'ada' } }, ANN)
     const plan = await admin.plan(
       { action: 'data.erase', filter: { ...ALL, sagaKey: undefined, sagaId: 'again' } },
       ANN,
     )
     expect(plan.sample.toSorted()).toEqual([
-      '2 messages with the key ada',
+      '1 message with the key ada',
       '2 results of once in the scope ada',
       'saga ada',
       'saga ada/label',
       'saga again',
       'saga again/label',
     ])
-    expect(await columnsWith(db, ADA)).toEqual(before)
+    expect(await columnsWith(db, ADA)).toEqual(before.filter((column) => !column.startsWith('dead_letter')))
     expect(await admin.act(plan, ANN)).toMatchObject({ isDone: true, totals: { done: 6 } })
     expect(await holdfast(['erase', '--saga-id', 'ada', '--store', bank.url])).toMatchObject({ code: 0 })
     expect([await columnsWith(db, ADA), await columnsWith(bank, ADA)]).toEqual([[], []])
@@ -157,6 +158,55 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
     expect(await columnsWith(db, ADA)).toEqual([])
   })
 
+  it('keeps a dead letter, and the result that its refund needs', async () => {
+    await using db = await freshHoldfast(kind, { log: silentLog })
+    const { hf } = db
+    const admin = createAdmin(hf)
+    const payments = hf.topic('payments', { ...ORDERS, events: { charge: Person, refund: Person } })
+    const checkout = hf.saga(
+      'checkout',
+      async (s) => {
+        await s.message('pay', payments, 'charge', ADA, { compensate: { type: 'refund', data: ADA } })
+        await s.receive('packed')
+      },
+      { key: () => 'ada' },
+    )
+    const refund = vi.fn(async () => {}).mockRejectedValueOnce(new Error('a bug'))
+    const handlers = { charge: sagaHandler(hf, () => ADA), refund: sagaHandler(hf, refund) }
+    const worker = hf.worker([checkout, payments.consumer('bank', handlers, { retry })])
+    const order = await checkout.start(hf, undefined)
+    await worker.drain()
+    await order.cancel()
+    await worker.drain()
+    for (const filter of [{ sagaKey: 'ada' }, { messageKey: 'ada' }]) {
+      const { skipped } = await admin.run({ action: 'data.erase', filter }, ANN)
+      expect(skipped.at(-1)?.reason ?? '').toContain('is a dead letter')
+    }
+    await admin.run({ action: 'dead-letters.retry', filter: { all: true } }, ANN)
+    await worker.drain()
+    expect(refund).toHaveBeenCalledTimes(2)
+    await admin.run({ action: 'data.erase', filter: ALL }, ANN)
+    expect(await columnsWith(db, ADA)).toEqual([])
+  })
+
+  it('says how to reach the copies in a participant, and those of a saga that was deleted', async () => {
+    await using shop = await freshHoldfast(kind)
+    await using bank = await freshHoldfast(kind)
+    const checkout = shop.hf.saga('checkout', (s) => s.transaction('pay', () => ADA, { on: bank.hf }), {
+      key: () => 'ada',
+    })
+    await checkout.start(shop.hf, undefined, { id: 'o7' })
+    await shop.hf.worker([checkout]).drain()
+    const erase = async ({ url }: FreshHoldfast, ...options: string[]) =>
+      (await holdfast(['erase', ...options, '--store', url, '--json'])).json().warnings.join('\n')
+    expect(await erase(bank, '--saga-key', 'ada')).toMatch(/no saga in this database.*--saga-id/)
+    expect(await erase(shop, '--saga-key', 'ada')).toContain('holdfast erase --saga-id o7')
+    await createAdmin(shop.hf).run({ action: 'sagas.purge', filter: { ids: ['o7'] } }, ANN)
+    expect(await erase(shop, '--saga-key', 'ada')).toMatch(/no saga in this database.*expired saga/)
+    await erase(bank, '--saga-id', 'o7')
+    expect(await columnsWith(bank, ADA)).toEqual([])
+  })
+
   it('names unfinished work, which then finishes with its data', async () => {
     await using db = await freshHoldfast(kind)
     const { hf } = db
@@ -183,7 +233,10 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
     await handle.signal('go')
     await worker.drain()
     expect(seen).toEqual([ADA, ADA, ADA])
-    expect(await erase()).toMatchObject({ skipped: [], warnings: [expect.stringMatching(/^p: /)] })
+    expect(await erase()).toMatchObject({
+      skipped: [],
+      warnings: [expect.stringMatching(/^p: /), expect.stringContaining('--saga-id')],
+    })
     expect(await columnsWith(db, ADA)).toEqual([])
   })
 })

@@ -8,8 +8,7 @@ import { MESSAGE_HEADERS } from '../../../workflows/saga/message-step.ts'
 import type { ItemResult } from '../model.ts'
 
 export interface StoredMessage {
-  readonly table: string
-  /** The offset in the log, or the id of the dead letter. */
+  /** The offset, if the message is in the log. */
   readonly place: string
   readonly topic: string
   readonly id: string
@@ -24,13 +23,14 @@ const WAITING = {
   outbox_later: 'is delayed',
   outbox_parked: 'waits for the broker',
   inbox_parked: 'waits for a retry',
+  dead_letter: 'is a dead letter; retry or purge it with "holdfast dead-letters"',
 }
 
 /** Searches all tables in one statement, so that a message cannot move past the search. */
 export async function findMessages(tx: Transaction, where: Sql): Promise<StoredMessage[]> {
-  const { table, dialect } = tx.store
+  const { table } = tx.store
   const from = (name: string, place: string, obstacle: Sql): Sql =>
-    sql`select cast(${name} as text) as name, cast(${sql.raw(place)} as text) as place, topic, message_id, headers,
+    sql`select cast(${sql.raw(place)} as text) as place, topic, message_id, headers,
       cast(${obstacle} as text) as obstacle from ${table(name)} as m where ${where}`
   const selects = [
     ...Object.entries(WAITING).map(([name, obstacle]) => from(name, "''", sql`${obstacle}`)),
@@ -39,34 +39,17 @@ export async function findMessages(tx: Transaction, where: Sql): Promise<StoredM
       'log_offset',
       sql`case when ${isUnfinished(tx.store)} then 'waits for a consumer' end`,
     ),
-    from('dead_letter', 'id', sql`case when retry_requested = 1 then 'waits for a retry' end`),
   ]
   const rows = await tx.query<
-    Record<'name' | 'place' | 'topic' | 'message_id', string> & Record<'headers' | 'obstacle', string | null>
+    Record<'place' | 'topic' | 'message_id', string> & Record<'headers' | 'obstacle', string | null>
   >(sql.join(selects, ' union all '))
-  const sagaIds = rows.map(
-    ({ headers }) =>
-      parseIdentity(String(Object(parseJsonOr(headers ?? '{}', {}))[MESSAGE_HEADERS.saga]))?.id,
-  )
-  const running = await tx.query<{ id: string }>(
-    sql`select id from ${table('saga')} where ${dialect.isOneOf(
-      sql`id`,
-      'text',
-      sagaIds.flatMap((id) => id ?? []),
-    )} and ended_at_ms is null`,
-  )
-  return rows.map(({ name, place, topic, message_id, obstacle }, i) => {
-    const sagaId = sagaIds[i]
-    const isNeeded = name === 'dead_letter' && running.some(({ id }) => id === sagaId)
-    return {
-      table: name,
-      place,
-      topic,
-      id: message_id,
-      sagaId,
-      obstacle: obstacle ?? (isNeeded ? `is a dead letter of the unfinished saga ${sagaId}` : undefined),
-    }
-  })
+  return rows.map(({ place, topic, message_id, headers, obstacle }) => ({
+    place,
+    topic,
+    id: message_id,
+    sagaId: parseIdentity(String(Object(parseJsonOr(headers ?? '{}', {}))[MESSAGE_HEADERS.saga]))?.id,
+    obstacle: obstacle ?? undefined,
+  }))
 }
 
 export function refusalsOf(messages: readonly StoredMessage[]): ItemResult[] {
@@ -79,13 +62,9 @@ export function refusalsOf(messages: readonly StoredMessage[]): ItemResult[] {
 export async function eraseMessages(tx: Transaction, messages: readonly StoredMessage[]): Promise<boolean> {
   const { table, dialect } = tx.store
   const finished = messages.filter(({ obstacle }) => obstacle === undefined)
-  const letters = finished.flatMap((one) => (one.table === 'dead_letter' ? one.place : []))
-  let deleted = await tx.execute(
-    sql`delete from ${table('dead_letter')} where ${dialect.isOneOf(sql`id`, 'text', letters)} and retry_requested = 0`,
-  )
-  const logged = finished.filter((one) => one.table === 'queue_message')
-  for (const topic of new Set(logged.map((one) => one.topic).sort())) {
-    const offsets = logged.flatMap((one) => (one.topic === topic ? BigInt(one.place) : []))
+  let deleted = 0
+  for (const topic of new Set(finished.map((one) => one.topic).sort())) {
+    const offsets = finished.flatMap((one) => (one.topic === topic ? BigInt(one.place) : []))
     await lockTopic(tx, topic) // no new group copies the messages now
     const count = await tx.execute(
       sql`delete from ${table('queue_message')} as m where topic = ${topic} and ${dialect.isOneOf(sql`log_offset`, 'bigint', offsets)} and not ${isUnfinished(tx.store)}`,

@@ -28,7 +28,11 @@ export async function selectSagas(tx: Transaction, { sagaId, sagaKey }: EraseFil
   const items: Item[] = []
   const refused: ItemResult[] = []
   const warnings: string[] = []
-  for (const { id, incarnation, obstacle, parent_id } of family.values()) {
+  const absent = sagaId === undefined || family.has(sagaId) ? [] : [sagaId]
+  const messages = await messagesOf(tx, [...family.keys(), ...absent])
+  const waiting = withUnfinished(messages)
+  for (const { id, incarnation, parent_id, ...saga } of family.values()) {
+    const obstacle = saga.obstacle ?? (waiting.has(id) ? 'has an unfinished message' : null)
     if (obstacle === null) items.push([ITEM_PREFIX + id, String(incarnation)])
     else refused.push({ id: ITEM_PREFIX + id, outcome: 'skipped', reason: obstacle })
     if (obstacle === null && parent_id !== null && !family.has(parent_id))
@@ -36,10 +40,8 @@ export async function selectSagas(tx: Transaction, { sagaId, sagaKey }: EraseFil
         `${parent_id}: keeps its own data, but cannot be retried or forked without its child ${id}`,
       )
   }
-  const absent = sagaId === undefined || family.has(sagaId) ? [] : [sagaId]
-  const messages = await messagesOf(tx, [...family.keys(), ...absent])
   if (
-    absent.length > 0 &&
+    absent.some((id) => !waiting.has(id)) &&
     messages.length + (await barriersOf(tx, absent)).length + (await auditsOf(tx, absent)).length > 0
   ) {
     items.push([ITEM_PREFIX + sagaId, ABSENT])
@@ -47,7 +49,44 @@ export async function selectSagas(tx: Transaction, { sagaId, sagaKey }: EraseFil
       `${sagaId}: is not in this database; if it has not ended, its steps here cannot be compensated`,
     )
   }
+  warnings.push(...(await describeUnreached(tx, sagaKey, [...family.values()])))
   return { items, note: null, refused: [...refused, ...refusalsOf(messages)], warnings }
+}
+
+/** Returns the sagas that must keep their data. The handler of a compensation needs the result of its step. */
+function withUnfinished(messages: readonly StoredMessage[]): Set<string | undefined> {
+  return new Set(messages.filter(({ obstacle }) => obstacle !== undefined).map(({ sagaId }) => sagaId))
+}
+
+/** Names the copies that this erasure cannot find. Only a saga's own row has its key, and the copies have its id. */
+async function describeUnreached(
+  tx: Transaction,
+  key: string | undefined,
+  sagas: readonly Found[],
+): Promise<string[]> {
+  const { table, dialect } = tx.store
+  // The journal does not record on which database a transaction step has run.
+  const callers = await tx.query<{ id: string }>(
+    sql`select id from ${table('saga')} as s where ${dialect.isOneOf(
+      sql`id`,
+      'text',
+      sagas.map(({ id }) => id),
+    )}
+      and exists (select 1 from ${table('saga_call')} as c where c.incarnation = s.incarnation
+        and c.kind in ('http', 'thrift', 'tcc', 'message', 'transaction', 'two-phase')) order by id`,
+  )
+  const lines = callers.map(
+    ({ id }) => `${id}: if its steps ran in other databases, run "holdfast erase --saga-id ${id}" in each`,
+  )
+  if (key === undefined) return lines
+  const found =
+    sagas.length === 0
+      ? `no saga in this database has the key "${key}"`
+      : `the key "${key}" finds only the sagas that this database still has`
+  return [
+    ...lines,
+    `${found}; for the step results and messages of an expired saga, or of a saga in another database, pass its id as --saga-id`,
+  ]
 }
 
 /** Finds the matching sagas, and all that got their data: descendants, forks, and the originals of forks. */
@@ -92,6 +131,8 @@ export async function eraseSagas(tx: Transaction, items: readonly Item[]): Promi
     sql`select 1 from ${table('saga')} where ${withAncestors([...seen.keys()])} order by id${dialect.forUpdate()}`,
   )
   const present = await readSagas(tx, among(tx, 'id', [...seen.keys()]))
+  const messages = await messagesOf(tx, [...seen.keys()])
+  for (const id of withUnfinished(messages)) seen.delete(id ?? '')
   const sagas = present.filter(
     (saga) => saga.obstacle === null && String(saga.incarnation) === seen.get(saga.id),
   )
@@ -122,7 +163,10 @@ export async function eraseSagas(tx: Transaction, items: readonly Item[]): Promi
     sql`update ${table('audit')} set sent = null, selection = null where ${audits}`,
   ]
   for (const statement of statements) await tx.execute(statement)
-  await eraseMessages(tx, await messagesOf(tx, ids))
+  await eraseMessages(
+    tx,
+    messages.filter(({ sagaId }) => ids.includes(sagaId ?? '')),
+  )
   return ids.map((id) => ITEM_PREFIX + id)
 }
 
