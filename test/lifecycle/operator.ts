@@ -57,13 +57,15 @@ export const ACTIONS: Record<ActionName, Act> = {
       if (order.customer === key || order.id === sagaId)
         actions.push({ action: 'data.erase', atMs: ledger.now() })
   },
-  // Deploys use these three as the guide says. Here they meet work that is still deployed.
+  // Deploys use these four as the guide says. Here they meet work that is still deployed.
   'consumers.rename': (production, dice) =>
     act(production, {
       action: 'consumers.rename',
       filter: { name: 'archive' },
       to: `archive-${dice.below(3)}`,
     }),
+  'consumers.release': (production) =>
+    act(production, { action: 'consumers.release', filter: { name: 'archive' } }),
   'schedules.retire': (production) =>
     act(production, { action: 'schedules.retire', filter: { name: 'sweep' } }),
   async 'consumers.remove'(production) {

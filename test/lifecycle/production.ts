@@ -78,6 +78,11 @@ export class Production {
   }
 
   async tell(command: WorkerCommand, workers = this.workers): Promise<void> {
+    // Clock jumps make deploys last for weeks, after which a former name is refused. Renaming again extends its time.
+    const usesName = (name: string) =>
+      this.ledger.deployed.some(({ version }) => version.mailConsumer === name)
+    if ((command === 'start' || command === 'drain') && usesName('mail') && usesName('mailer'))
+      await this.#insist({ action: 'consumers.rename', filter: { name: 'mail' }, to: 'mailer' })
     const number = ++this.#commands
     for (const { process } of workers) process.send({ number, command })
     for (const { process } of workers)

@@ -10,8 +10,7 @@ import { type ReceivedMessage, toStorableMessage } from '../messaging/inbox/rece
 import { traceHandling } from '../messaging/inbox/trace-handling.ts'
 import { runForRequest } from '../primitives/callback/run-application-code.ts'
 import { refuseNesting } from '../store/orm/application-tx.ts'
-import type { Store } from '../store/store.ts'
-import type { DefinedConsumer } from './internals.ts'
+import type { DefinedConsumer, Internals } from './internals.ts'
 
 /** A record as your own client has received it. */
 export interface ClientRecord {
@@ -29,7 +28,7 @@ export interface ClientRecord {
 const resolved = new WeakSet<DefinedConsumer>()
 
 export async function handleRecord(
-  store: Store,
+  { store, log }: Internals,
   consumer: DefinedConsumer,
   record: ClientRecord,
 ): Promise<void> {
@@ -61,7 +60,7 @@ export async function handleRecord(
   const message = toStorableMessage(
     fromWire(raw, { topic, id: ownId, orderKey: topic, storedAtMs: store.clock.now() }),
   )
-  if (!resolved.has(consumer)) await resolveGroups(store, [consumer])
+  if (!resolved.has(consumer)) await resolveGroups(store, [consumer], log)
   resolved.add(consumer)
   const attempt = () =>
     runForRequest(store, timeoutMs, (supervisor) =>

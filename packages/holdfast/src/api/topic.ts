@@ -174,12 +174,19 @@ export interface Topic<Tx, E extends Events> extends CommandTopic<E> {
   /**
    * Cancels the events that were published with `delayMs` and this id. If your transaction rolls back, they stay.
    *
+   * To reschedule an event, publish it with a new id. If the old event was already handled, consumers would skip
+   * another with its id as a duplicate.
+   *
    * @returns true if it was in time, so that no consumer receives them. False if the event is already on its way,
    * had no delay, or is unknown. An event of another transaction is unknown until that commits.
    * @throws CONFIG_INVALID if the id is invalid
    * @example
    * ```ts
-   * const isInTime = await hf.transaction((tx) => orders.cancel(tx, `reminder-${order.id}`))
+   * const reminder = await hf.transaction((tx) => orders.publish(tx, 'paid', order, { delayMs: 60_000 }))
+   * const moved = await hf.transaction(async (tx) => {
+   *   await orders.cancel(tx, reminder.id)
+   *   return orders.publish(tx, 'paid', order, { delayMs: 120_000 }) // store its id for the next move
+   * })
    * ```
    */
   cancel(tx: Tx, id: string): Promise<boolean>
@@ -315,7 +322,7 @@ export function defineTopic<Tx, E extends Events>(
     }
     return {
       [WORK]: subscribe ? { owner, consumer } : { owner, unsubscribed: consumer },
-      handle: (record) => handleRecord(owner.store, consumer, record),
+      handle: (record) => handleRecord(owner, consumer, record),
     }
   }
 

@@ -99,7 +99,7 @@ export class WorkerRun {
         // The other parts start after this check, so that missing tables or a late database are logged once.
         await requireSchema(store, { timeoutMs: 5_000, signal: life.stopping })
         const consumers = all.flatMap(({ consumer, unsubscribed }) => consumer ?? unsubscribed ?? [])
-        await orAbort(resolveGroups(store, consumers), life.stopping)
+        await orAbort(resolveGroups(store, consumers, log), life.stopping)
         this.#staysIdle =
           isDrain && (await orAbort(mayStayIdle(owner, all, options.queue.partitions), life.stopping))
         if (this.#staysIdle) {

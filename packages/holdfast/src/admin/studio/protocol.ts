@@ -59,6 +59,7 @@ export const ACTIONS = [
   'workers.resume',
   'consumers.remove',
   'consumers.rename',
+  'consumers.release',
   'schedules.run',
   'schedules.retire',
   'sessions.end',

@@ -103,7 +103,8 @@ const consumerCommands: readonly Command[] = [
   {
     name: 'consumers rename',
     summary: 'give a consumer a new name, without losing or repeating an event',
-    description: 'Run it before you deploy the new name. Both names are then one consumer.',
+    description:
+      'Run it before you deploy the new name. Both names are then one consumer. The former name is refused from seven days after the deploy.',
     positionals: ['NAME', 'NEW_NAME'],
     options: CONSUMER_OPTIONS,
     examples: [{ line: 'holdfast consumers rename points loyalty', does: 'prepare the deploy of "loyalty"' }],
@@ -117,6 +118,21 @@ const consumerCommands: readonly Command[] = [
         },
         'renamed',
         'consumer',
+      ),
+  },
+  {
+    name: 'consumers release',
+    summary: 'free the former name of a renamed consumer',
+    description: 'Run it when no code has the former name. Code that uses it afterwards is a new consumer.',
+    positionals: ['NAME'],
+    options: CONSUMER_OPTIONS,
+    examples: [{ line: 'holdfast consumers release points', does: 'let another consumer be named "points"' }],
+    run: (invocation) =>
+      changeCommand(
+        invocation,
+        { action: 'consumers.release', filter: consumerOf(invocation) },
+        'released',
+        'former name',
       ),
   },
   {

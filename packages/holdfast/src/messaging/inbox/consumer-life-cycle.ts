@@ -4,10 +4,17 @@
  * A consumer's first name is its *group*. Leases, idempotency records, parked messages and brokers use only the
  * group, so a rename moves nothing: it adds a row that maps a further name to the group.
  *
- * Invariant: the group of a name never changes. A process inserts the row of its name before it handles an
- * event, so the primary key decides between that process and a concurrent rename.
+ * Invariant: the group of a name changes only if an operator releases the name. A process inserts the row of its
+ * name before it handles an event, so the primary key decides between that process and a concurrent rename.
+ *
+ * Code with a former name is either an old version of the consumer, or a different consumer, which would take a
+ * part of its events. The store cannot tell which. So a former name works, with a warning, only as long as a deploy
+ * and its rollback may take, and never in one list with another name of the group.
  */
 
+import { randomBytes } from 'node:crypto'
+import type { Log } from '../../core/diagnostics/log.ts'
+import { checkArguments } from '../../core/validation/arguments.ts'
 import { isLeased } from '../../primitives/lease/heartbeat.ts'
 import { PAUSED } from '../../primitives/lease/pause.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
@@ -19,6 +26,15 @@ export interface ConsumerName extends GroupName {
   readonly name: string
 }
 
+interface StoredName extends ConsumerName {
+  /** For a name that a rename has added, the time since a process first started with it. Otherwise null. */
+  readonly deployedAgoMs: unknown
+  readonly renames: unknown
+}
+
+/** How long a former name works after a later name was deployed. */
+const FORMER_NAME_MS = 7 * 86_400_000
+
 /** The owner of a removed consumer's leases. The rows stay, because an epoch must never decrease. */
 export const REMOVED = ''
 
@@ -26,17 +42,22 @@ export const REMOVED = ''
 const REMOVE_MS = 300_000
 
 /** Returns the names of the consumers of these topics, or of all. The current name of each comes last. */
-export function readConsumerNames(store: Store, topics?: readonly string[]): Promise<ConsumerName[]> {
+export function readConsumerNames(store: Store, topics?: readonly string[]): Promise<StoredName[]> {
   const where = topics ? sql`where ${store.dialect.isOneOf(sql`topic`, 'text', topics)}` : sql``
   return store.read(
-    sql`select topic, name, group_name as "group" from ${store.table('consumer')} ${where} order by renames`,
+    sql`select topic, name, group_name as "group", renames, ${store.dialect.nowMs} - deployed_at_ms as "deployedAgoMs"
+      from ${store.table('consumer')} ${where} order by renames`,
   )
 }
 
-/** Sets the `group` of each definition. A name that the store does not know becomes a new consumer. */
+/**
+ * Sets the `group` of each definition. A name that the store does not know becomes a new consumer.
+ * @throws CONFIG_INVALID if a former name would share the events of its consumer
+ */
 export async function resolveGroups(
   store: Store,
   consumers: readonly (Omit<ConsumerName, 'group'> & { group: string })[],
+  log: Log,
 ): Promise<void> {
   if (consumers.length === 0) return
   const known = await readConsumerNames(
@@ -45,13 +66,54 @@ export async function resolveGroups(
   )
   for (const consumer of consumers) {
     const { topic, name } = consumer
-    const found = known.find((row) => row.topic === topic && row.name === name)
-    consumer.group = found?.group ?? (await insertName(store, topic, name))
+    const ofTopic = known.filter((row) => row.topic === topic)
+    const found = ofTopic.find((row) => row.name === name)
+    consumer.group =
+      found?.group ?? (await insertName(store, { topic, name, group: newGroup(name, ofTopic) }))
+    if (found === undefined) continue
+    const later = ofTopic.slice(ofTopic.indexOf(found) + 1).filter(({ group }) => group === found.group)
+    if (later.length > 0) checkFormerName(found, later, consumers, log)
+    if (Number(found.renames) > 0 && found.deployedAgoMs === null) await markDeployed(store, found)
   }
 }
 
-async function insertName(store: Store, topic: string, name: string): Promise<string> {
-  const insert = sql`insert into ${store.table('consumer')} as c (topic, name, group_name) values (${topic}, ${name}, ${name})
+function checkFormerName(
+  { topic, name }: ConsumerName,
+  later: readonly StoredName[],
+  listed: readonly Omit<ConsumerName, 'group'>[],
+  log: Log,
+): void {
+  const current = later.at(-1)?.name
+  const isListed = later.some((row) => listed.some((one) => one.topic === topic && one.name === row.name))
+  const hasExpired = later.some(({ deployedAgoMs }) => Number(deployedAgoMs) > FORMER_NAME_MS)
+  const problem = `this is a former name of "${current}", so each would get only a part of the events; for a new consumer, choose another name or run "holdfast consumers release ${name}"`
+  checkArguments(
+    `consumer "${name}" of "${topic}"`,
+    isListed
+      ? problem
+      : !hasExpired || `${problem}; for a rollback, run "holdfast consumers rename ${current} ${name}"`,
+  )
+  log.warn(
+    'a consumer has a former name, and shares its events with the current name; if it is a different consumer, stop it and run "holdfast consumers release"',
+    { topic, name, current },
+  )
+}
+
+async function markDeployed(store: Store, { topic, name }: ConsumerName): Promise<void> {
+  const update = sql`update ${store.table('consumer')} set deployed_at_ms = ${store.dialect.nowMs}
+    where topic = ${topic} and name = ${name} and deployed_at_ms is null`
+  await store.transaction((tx) => tx.execute(update), { isolation: 'read-committed' })
+}
+
+/** A released first name is still the group of its former consumer. The suffix does not lengthen a long name. */
+function newGroup(name: string, ofTopic: readonly ConsumerName[]): string {
+  if (!ofTopic.some(({ group }) => group === name)) return name
+  const suffix = `-${randomBytes(3).toString('hex')}`
+  return name.slice(0, Math.max(20, name.length) - suffix.length).toWellFormed() + suffix
+}
+
+async function insertName(store: Store, { topic, name, group }: ConsumerName): Promise<string> {
+  const insert = sql`insert into ${store.table('consumer')} as c (topic, name, group_name) values (${topic}, ${name}, ${group})
     on conflict (topic, name) do update set renames = c.renames returning group_name`
   const [row] = await store.transaction((tx) => tx.query<{ group_name: string }>(insert), {
     isolation: 'read-committed',
@@ -67,11 +129,22 @@ export async function renameConsumer(
 ): Promise<boolean> {
   const table = store.table('consumer')
   const changed = await store.execute(
-    sql`insert into ${table} as c (topic, name, group_name, renames)
-      values (${topic}, ${to}, ${group}, (select max(renames) + 1 from ${table} where topic = ${topic} and group_name = ${group}))
-      on conflict (topic, name) do update set renames = excluded.renames where c.group_name = excluded.group_name`,
+    sql`insert into ${table} as c (topic, name, group_name, renames, removed_at_offset)
+      select ${topic}, ${to}, ${group}, max(renames) + 1, max(removed_at_offset) from ${table} where topic = ${topic} and group_name = ${group}
+      on conflict (topic, name) do update set renames = excluded.renames, deployed_at_ms = null where c.group_name = excluded.group_name`,
   )
   return changed === 1
+}
+
+/** Deletes a former name. Returns false unless a later name of its consumer has been deployed. */
+export async function releaseName(store: Store, { topic, group }: GroupName, name: string): Promise<boolean> {
+  const table = store.table('consumer')
+  const deleted = await store.execute(
+    sql`delete from ${table} as c where topic = ${topic} and name = ${name} and group_name = ${group}
+      and exists (select 1 from ${table} as later where later.topic = c.topic and later.group_name = c.group_name
+        and later.renames > c.renames and later.deployed_at_ms is not null)`,
+  )
+  return deleted === 1
 }
 
 /** The FROM and WHERE clauses for each kind of row that `removeConsumer` looks at. */

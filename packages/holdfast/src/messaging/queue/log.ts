@@ -139,7 +139,7 @@ async function insertGroup(tx: Transaction, { topic, group, from, partitions }: 
   )
   const end = BigInt(head?.next_offset ?? 0)
   const [removed] = await tx.query<{ at: string }>(
-    sql`select cast(removed_at_offset as text) as at from ${store.table('consumer')} where topic = ${topic} and name = ${group} and removed_at_offset is not null`,
+    sql`select cast(removed_at_offset as text) as at from ${store.table('consumer')} where topic = ${topic} and group_name = ${group} and removed_at_offset is not null`,
   )
   if (from === 'earliest' || removed !== undefined)
     await tx.execute(
@@ -168,6 +168,11 @@ export async function deleteGroup(tx: Transaction, { topic, group }: GroupName):
   const { first } = await reserveOffsets(tx, 0)
   await tx.execute(deletePending)
   await tx.execute(sql`delete from ${table('queue_group')} where id = ${found.id}`)
+  const names = await tx.execute(
+    sql`update ${table('consumer')} set removed_at_offset = ${first} where topic = ${topic} and group_name = ${group}`,
+  )
+  if (names > 0) return
+  // The consumers of a shared queue have their names in other databases.
   await tx.execute(
     sql`insert into ${table('consumer')} (topic, name, group_name, removed_at_offset) values (${topic}, ${group}, ${group}, ${first})
       on conflict (topic, name) do update set removed_at_offset = excluded.removed_at_offset`,

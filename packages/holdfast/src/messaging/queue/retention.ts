@@ -7,6 +7,7 @@ import type { Store, Transaction } from '../../store/store.ts'
 import { RETENTION_HEADER } from '../broker/record.ts'
 import { OUTBOX_PARTITIONS } from '../outbox/tables.ts'
 import { lockTopic } from './log.ts'
+import { LATEST_END } from './tables.ts'
 
 export interface EventRetention {
   /** The age at which a message is deleted if all registered groups have finished it. */
@@ -69,11 +70,12 @@ export async function sweep(
   const isRead = sql`(exists (select 1 from ${table('queue_group')} where topic = t.topic)
     or m.log_offset < ${removedBefore(store, sql`t.topic`)})`
   // This read avoids a write transaction if there is nothing to delete.
-  const oldest = await store.read<AgedRow & { topic: string; is_finished: unknown }>(
+  const oldest = await store.read<AgedRow & { topic: string; is_finished: unknown; has_ended: unknown }>(
     replanned(
       sql`select t.topic, ${dialect.nowMs} - appended_at_ms as age_ms, ${HEADERS},
           case when ${isRead} and (select max((select 1 from ${table('queue_pending')} where group_id = g.id and partition_no = m.partition_no % g.partitions and log_offset = m.log_offset))
-            from ${table('queue_group')} as g where g.topic = t.topic) is null then 1 else 0 end as is_finished
+            from ${table('queue_group')} as g where g.topic = t.topic) is null then 1 else 0 end as is_finished,
+          (select 1 from ${endedMessages(store, sql`t.topic`, sql`m.appended_at_ms`)} limit 1) as has_ended
         from ${firstMessages(store)}`,
     ),
   )
@@ -84,6 +86,10 @@ export async function sweep(
   for (const { topic } of candidates)
     counts.push(
       await store.transaction((tx) => removeOld(tx, topic), { isolation: 'read-committed', signal }),
+    )
+  for (const { topic } of oldest.filter(({ has_ended }) => has_ended !== null))
+    counts.push(
+      await store.transaction((tx) => removeEnded(tx, topic), { isolation: 'read-committed', signal }),
     )
   return { removed: counts.reduce((sum, count) => sum + count), more: counts.includes(EXPIRY_BATCH) }
 }
@@ -141,6 +147,42 @@ async function removeOld(tx: Transaction, topic: string): Promise<number> {
     sql`update ${table('queue_topic')} set removed = removed + ${count}, first_offset = ${last + 1n} where topic = ${topic}`,
   )
   return count
+}
+
+/**
+ * The messages that have reached their `maxRetentionMs`. None ends before the topic's first message was appended,
+ * so `fromMs` can skip the dead rows of the index. `+ 0` lets SQLite use the index of an expression.
+ */
+function endedMessages({ table, dialect }: Store, topic: Sql, fromMs: Sql): Sql {
+  const end = sql.raw(LATEST_END[dialect.name])
+  return sql`${table('queue_message')} where topic = ${topic} and ${end} is not null
+    and ${end} between ${fromMs} + 0 and (select ${dialect.nowMs} + 0) order by ${end}`
+}
+
+/** Deletes the messages that have reached their `maxRetentionMs` behind a message that is kept longer. */
+async function removeEnded(tx: Transaction, topic: string): Promise<number> {
+  const { table, dialect } = tx.store
+  await lockTopic(tx, topic)
+  const rows = await tx.query<{ place: string }>(
+    replanned(
+      sql`select cast(log_offset as text) as place from ${endedMessages(tx.store, sql`${topic}`, sql`0`)} limit ${EXPIRY_BATCH}`,
+    ),
+  )
+  if (rows.length === 0) return 0
+  const isEnded = dialect.isOneOf(
+    sql`log_offset`,
+    'bigint',
+    rows.map(({ place }) => BigInt(place)),
+  )
+  await tx.execute(
+    replanned(sql`delete from ${table('queue_message')} where topic = ${topic} and ${isEnded}`),
+  )
+  await tx.execute(
+    replanned(sql`delete from ${table('queue_pending')} where ${isEnded}
+      and (group_id, partition_no) in (select g.id, p.number from ${groupPartitions(tx.store)} and g.topic = ${topic})`),
+  )
+  await lockTopic(tx, topic, rows.length)
+  return rows.length
 }
 
 /** Returns the first offset of the batch that a group has not finished, if any. See also `removedBefore`. */

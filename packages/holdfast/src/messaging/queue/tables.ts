@@ -1,7 +1,20 @@
 import type { Ddl } from '../../store/migrations/ddl.ts'
+import { RETENTION_HEADER } from '../broker/record.ts'
 import { floorTables } from '../outbox/floor.ts'
 import { QUEUE_SETTINGS } from '../outbox/tables.ts'
 import { queueFunctions } from './functions.ts'
+
+const SQLITE_HEADER = `(case when json_valid(headers) then headers ->> '$."${RETENTION_HEADER}"' end)`
+
+/**
+ * The time at which a row of `queue_message` reaches its `maxRetentionMs` (see `retentionHeader`). It is null for
+ * most messages, which the index `queue_message_end` therefore does not contain.
+ */
+export const LATEST_END = {
+  postgres: `appended_at_ms + substring(headers from '[{,] *"${RETENTION_HEADER}": *"[0-9]+,([0-9]{1,18})"')::bigint`,
+  sqlite: `appended_at_ms + case when ${SQLITE_HEADER} glob '[0-9]*,[0-9]*'
+    then cast(substr(${SQLITE_HEADER}, instr(${SQLITE_HEADER}, ',') + 1) as integer) end`,
+}
 
 /**
  * The tables of the queue. See docs/design/0031-default-message-path.md.
@@ -26,8 +39,9 @@ export const queueTables: Ddl = (names, syntax) => {
     `create table ${table('queue_topic')} (topic text primary key, removed ${bigint} not null, first_offset ${bigint} not null default 0)`,
     `create index ${index('queue_topic_swept')} on ${table('queue_topic')} (topic) where first_offset > 0`,
     `create table ${table('queue_group')} (id ${bigint} primary key, topic text not null, group_name text not null, partitions integer not null, unique (topic, group_name))`,
-    `create table ${table('consumer')} (topic text not null, name text not null, group_name text not null, renames integer not null default 0, removed_at_offset ${bigint}, primary key (topic, name))`,
+    `create table ${table('consumer')} (topic text not null, name text not null, group_name text not null, renames integer not null default 0, deployed_at_ms ${bigint}, removed_at_offset ${bigint}, primary key (topic, name))`,
     `create table ${table('queue_message')} (log_offset ${bigint} not null, published_at_ms ${bigint} not null, appended_at_ms ${bigint} not null, partition_no smallint not null, has_random_id smallint not null default 0, topic text not null, message_id text not null, message_key text, payload text not null, headers text, primary key (topic, log_offset))${clustered}`,
+    `create index ${index('queue_message_end')} on ${table('queue_message')} (topic, (${LATEST_END[dialect]})) where ${LATEST_END[dialect]} is not null`,
     `create table ${table('queue_pending')} (group_id ${bigint} not null, log_offset ${bigint} not null, appended_at_ms ${bigint} not null, partition_no integer not null, primary key (group_id, partition_no, log_offset))${clustered}${QUEUE_SETTINGS[dialect]}`,
     ...floorTables(names, syntax),
     ...(dialect === 'postgres' ? queueFunctions(names) : []),

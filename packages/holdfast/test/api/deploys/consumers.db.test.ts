@@ -1,11 +1,11 @@
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, vi } from 'vitest'
 import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
 import { createAdmin } from '../../../src/api/entries/admin.ts'
 import { advance } from '../../../src/api/entries/testing.ts'
-import { databaseBroker } from '../../../src/index.ts'
+import { databaseBroker, silentLog } from '../../../src/index.ts'
 import { holdfast } from '../../cli/run.ts'
-import { freshShop, type openShop, record } from '../messages/shop.ts'
+import { freshShop, Order, type openShop, record } from '../messages/shop.ts'
 
 const by = { actor: 'ada' }
 const remove = { action: 'consumers.remove', filter: { name: 'crm' } } as const
@@ -43,7 +43,7 @@ describe.each(inThisRun(storeKinds))('the life cycle of a consumer on %s', (kind
     expect((await holdfast(['consumers', 'remove', 'crm', '--dry-run', '--store', url])).out).toContain(
       'deletes 2 waiting events',
     )
-    await admin.run(remove, by)
+    expect((await admin.run(remove, by)).warnings?.join()).toContain('last consumer of "orders"')
     expect(await admin.now()).toMatchObject({ warnings: [], parked: [], queueGroups: [] })
     expect(await admin.workers()).toEqual([])
     expect((await admin.audit())?.items).toMatchObject([{ action: remove.action, totals: { done: 1 } }])
@@ -69,6 +69,52 @@ describe.each(inThisRun(storeKinds))('the life cycle of a consumer on %s', (kind
     await drain('crm')
     expect(await effects()).toEqual(['a', 'fails in crm', 'b'])
     expect(await admin.workers()).toMatchObject([{ name: 'leads', formerNames: ['crm', 'sales'] }])
+  })
+
+  it('lets a different consumer have a former name only after its release', async () => {
+    const warn = vi.fn()
+    const { hf, url, admin, drain, consumer, publish, effects } = setUp(
+      await freshShop(kind, { log: { ...silentLog, warn } }),
+    )
+    const release = async (name: string) =>
+      (await holdfast(['consumers', 'release', name, '--store', url])).code
+    const both = () => hf.worker([consumer('crm'), consumer('sales')])
+    await drain('crm')
+    await admin.run(rename('crm', 'sales'), by)
+    await expect(both().start()).rejects.toThrow('former name of "sales"')
+    expect([await release('crm'), await release('sales')]).toEqual([1, 1])
+    await drain('sales')
+    await drain('crm')
+    expect(JSON.stringify(warn.mock.calls)).toContain('has a former name')
+    await advance(hf.worker([]), 8 * 86_400_000)
+    await expect(drain('crm')).rejects.toThrow('holdfast consumers rename sales crm')
+    expect(await release('crm')).toBe(0)
+    expect(await holdfast(['consumers', 'remove', 'crm', '--store', url])).toMatchObject({ code: 1 })
+    await publish('a')
+    await both().drain()
+    expect(await effects()).toEqual(['a', 'a'])
+    await admin.run({ ...remove, filter: { name: 'sales' } }, by)
+    await both().drain()
+    expect(await effects()).toEqual(['a', 'a'])
+  })
+
+  it('loses an event at its own maxRetentionMs, also behind an event that is kept longer', async () => {
+    const { hf, admin, drain, publish, effects } = setUp(await freshShop(kind))
+    await drain('crm')
+    await publish('kept')
+    for (const maxRetentionMs of [60_000, 86_400_000]) {
+      const orders = hf.topic('orders', {
+        events: { placed: Order },
+        key: () => 'kept',
+        retentionMs: 60_000,
+        maxRetentionMs,
+      })
+      await hf.transaction((tx) => orders.publish(tx, 'placed', { id: `${maxRetentionMs}`, n: 1 }))
+    }
+    await advance(hf.worker([]), 120_000)
+    expect((await admin.delivery()).queueGroups).toMatchObject([{ backlog: 2 }])
+    await drain('crm')
+    expect(await effects()).toEqual(['kept', '86400000'])
   })
 
   it('refuses both actions if a process has started since their preview', async () => {

@@ -30,7 +30,13 @@ import { isSelected, scanSagas } from '../queries/sagas.ts'
 import { readTransactions, recoverTransaction } from '../queries/two-phase.ts'
 import { erasure } from './erase.ts'
 import { resultsOf, type Targets } from './items.ts'
-import { consumersToRemove, consumersToRename, schedulesToRetire, schedulesToRun } from './life-cycles.ts'
+import {
+  consumersToRemove,
+  consumersToRename,
+  namesToRelease,
+  schedulesToRetire,
+  schedulesToRun,
+} from './life-cycles.ts'
 import { sendSignal } from './named-sagas.ts'
 import { previewSagas } from './saga-previews.ts'
 import { failingMessages, fences, openDecisions, sessions, workers } from './waits.ts'
@@ -49,6 +55,8 @@ export function targetsOf(context: Context, request: ActionRequest, actor: strin
       return consumersToRemove(context, request.filter)
     case 'consumers.rename':
       return consumersToRename(context, request.filter, request.to)
+    case 'consumers.release':
+      return namesToRelease(context, request.filter)
     case 'schedules.run':
       return schedulesToRun(context, request.filter.name)
     case 'schedules.retire':

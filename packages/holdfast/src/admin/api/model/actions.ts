@@ -20,7 +20,7 @@ export interface ConsumerFilter {
 
 /** Selects the data that matches any of the keys. */
 export interface EraseFilter {
-  /** Events and dead letters with this key. */
+  /** Finished events with this key. A dead letter is unfinished. */
   readonly messageKey?: string | undefined
   /** Limits `messageKey` to one topic. Default: all topics. */
   readonly topic?: string | undefined
@@ -52,6 +52,8 @@ export type ActionRequest =
   | { readonly action: 'consumers.remove'; readonly filter: ConsumerFilter }
   /** Makes `to` a further name of the consumer. Run it before any process uses that name. */
   | { readonly action: 'consumers.rename'; readonly filter: ConsumerFilter; readonly to: string }
+  /** Frees a former name after a rename. Code that uses the name afterwards is a new consumer. */
+  | { readonly action: 'consumers.release'; readonly filter: ConsumerFilter }
   /** `run` requests one extra run, after an unfinished one. `retire` forgets a schedule that no process has. */
   | { readonly action: 'schedules.run' | 'schedules.retire'; readonly filter: { readonly name: string } }
   /** The ids are a `BlockingSession.id`, the resource of a fence, or the id of a two-phase transaction. */

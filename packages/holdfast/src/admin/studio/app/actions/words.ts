@@ -37,6 +37,12 @@ export const ACTION_WORDS: Record<ActionName, Words> = {
     noun: 'consumer',
     effect: 'Makes both names one consumer. Do this before you deploy the new name.',
   },
+  'consumers.release': {
+    verb: 'Release',
+    noun: 'former name',
+    effect: 'Frees the name for a different consumer. Do this when no code has the former name.',
+    isRisky: true,
+  },
   'consumers.remove': {
     verb: 'Remove',
     noun: 'consumer',

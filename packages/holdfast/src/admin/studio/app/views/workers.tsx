@@ -49,10 +49,15 @@ export function WorkersScreen() {
                 {
                   title: 'Action',
                   kind: 'action',
-                  cell: ({ id, name, topic, processes, pausedBy }) => (
+                  cell: ({ id, name, formerNames: [former], topic, processes, pausedBy }) => (
                     <>
                       {topic !== null && processes === 0 && (
                         <ActionButton action="consumers.remove" filter={{ name, topic }} />
+                      )}{' '}
+                      {topic !== null && former !== undefined && (
+                        <ActionButton action="consumers.release" filter={{ name: former, topic }}>
+                          Release “{former}”
+                        </ActionButton>
                       )}{' '}
                       {topic !== null && <ActionButton action="consumers.rename" filter={{ name, topic }} />}{' '}
                       <ActionButton
