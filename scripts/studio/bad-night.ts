@@ -121,6 +121,10 @@ async function sendReceipts({ store, outbox, broker }: Shop, orderIds: string[],
     for (const orderId of orderIds)
       await analytics.publish(tx, { topic: 'sales', key: orderId, payload: { orderId } })
   })
+  // This outbox has the longest lag of the night.
+  await store.execute(
+    "update holdfast.holdfast_outbox set published_at_ms = published_at_ms - 3600000 where name = 'analytics'",
+  )
   await untilRows(store, 540, "holdfast.holdfast_dead_letter where topic = 'receipts'")
 }
 

@@ -94,7 +94,10 @@ export async function operate(production: Production, dice: Dice): Promise<void>
 
 /** Returns the ids of the items that the action has changed. */
 export async function act({ admin, ledger }: Production, request: ActionRequest): Promise<readonly string[]> {
-  const { ids } = await admin.run(request, OPERATOR)
+  const { ids } = await admin
+    .run(request, OPERATOR)
+    // The operator also picks names that no deployed version has had yet.
+    .catch((error) => (error.code === 'NAME_UNKNOWN' ? { ids: [] } : Promise.reject(error)))
   if (ids.length > 0) ledger.events.push({ atMs: ledger.now(), text: `${request.action} ${ids.slice(0, 3)}` })
   return ids
 }

@@ -234,6 +234,7 @@ CREATE TABLE holdfast.holdfast_consumer (
     name text NOT NULL,
     group_name text NOT NULL,
     renames integer DEFAULT 0 NOT NULL,
+    deployed_at_ms bigint,
     removed_at_offset bigint
 );
 CREATE TABLE holdfast.holdfast_dead_letter (
@@ -242,6 +243,7 @@ CREATE TABLE holdfast.holdfast_dead_letter (
     partition_no integer,
     attempts integer NOT NULL,
     retry_requested integer DEFAULT 0 NOT NULL,
+    requested_at_ms bigint,
     is_overtaken integer DEFAULT 0 NOT NULL,
     failed_at_ms bigint DEFAULT ((EXTRACT(epoch FROM clock_timestamp()) * (1000)::numeric))::bigint NOT NULL,
     published_at_ms bigint,
@@ -340,6 +342,7 @@ CREATE TABLE holdfast.holdfast_outbox (
     has_random_id smallint DEFAULT 0 NOT NULL,
     sequence bigint DEFAULT holdfast.holdfast_outbox_next(false) NOT NULL,
     published_at_ms bigint DEFAULT ((EXTRACT(epoch FROM clock_timestamp()) * (1000)::numeric))::bigint NOT NULL,
+    ready_at_ms bigint,
     message_id text NOT NULL,
     topic text NOT NULL,
     message_key text,
@@ -570,6 +573,7 @@ CREATE TABLE holdfast.holdfast_saga_call (
     outcome text,
     result text,
     error text,
+    failure text,
     due_at_ms bigint,
     settled_at_ms bigint,
     finished_at_ms bigint
@@ -646,227 +650,227 @@ CREATE TABLE public.effect (
     detail text
 );
 INSERT INTO holdfast.holdfast_consumer VALUES
-	('orders', 'mail', 'mail', 0, NULL),
-	('orders', 'billing', 'billing', 0, NULL),
-	('tickets', 'kitchen', 'kitchen', 0, NULL),
-	('replies', 'sagas', 'sagas', 0, NULL);
+	('orders', 'mail', 'mail', 0, NULL, NULL),
+	('orders', 'billing', 'billing', 0, NULL, NULL),
+	('tickets', 'kitchen', 'kitchen', 0, NULL, NULL),
+	('replies', 'sagas', 'sagas', 0, NULL, NULL);
 INSERT INTO holdfast.holdfast_dead_letter VALUES
-	('f29feefe-adc6-4b7a-8472-82bb3750f346', 'inbox/billing', 7, 1, 0, 0, 1798475734511, 1798475733334, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+	('cb0366c3-ffff-4282-96f5-57835d8f0aba', 'inbox/billing', 7, 1, 0, NULL, 0, 1798476476724, 1798476474143, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 INSERT INTO holdfast.holdfast_fence VALUES
-	('import', 1798475734781000, 'host:8531:8:5e229af5-6b2e/1');
+	('import', 1798476477347000, 'host:22510:8:782ac782-11b5/1');
 INSERT INTO holdfast.holdfast_heartbeat VALUES
-	('7315606a-4951-4c2e-8a73-3fd2518f7877', 1, 1798475742358, 10000),
-	('7fccac69-7d4c-477c-8b0d-04d2170bc611', 3, 1798475743577, 10000),
-	('e0709461-12fd-458a-ae28-ec548f54b196', 4, 1798475744911, 10000);
+	('726a7c9d-c586-41e7-8944-29479e876357', 1, 1798476482717, 10000),
+	('057070d2-1af3-47c7-89ea-d8b2c89a9687', 5, 1798476487090, 10000),
+	('d4b20f82-1504-410f-b223-276d1ad9c383', 4, 1798476487562, 10000);
 INSERT INTO holdfast.holdfast_history VALUES
-	(995, 29974595, 0, 0, 0);
+	(1007, 29974607, 0, 0, 0);
 INSERT INTO holdfast.holdfast_id_counter VALUES
 	('ids', 1, 4096);
 INSERT INTO holdfast.holdfast_idempotency_record VALUES
-	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798475733302, 315360000000),
-	('inbox/kitchen', 'cancelled~vdz9l48to/cook:do', 'tickets', 1, NULL, 1798475734459, 604800000),
-	('inbox/billing', 'handled', 'orders', 1, NULL, 1798475734461, 315360000000),
-	('participant/messages', 'cancelled~vdz9l48to', '', 0, NULL, 1798475734483, 315360000000),
-	('participant/messages', 'cancelled~vdz9l48to', 'cook/do', 0, NULL, 1798475734483, 315360000000),
-	('inbox/billing', 'dead', 'orders', 1, NULL, 1798475734500, 315360000000),
-	('inbox/kitchen', 'asking~10sriu11hp/cook:do', 'tickets', 1, NULL, 1798475734526, 604800000),
-	('participant/messages', 'asking~10sriu11hp', '', 0, NULL, 1798475734533, 315360000000),
-	('participant/messages', 'asking~10sriu11hp', 'cook/do', 0, NULL, 1798475734533, 315360000000);
+	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798476474107, 315360000000),
+	('inbox/billing', 'handled', 'orders', 1, NULL, 1798476476557, 315360000000),
+	('inbox/kitchen', 'asking~1v81g5pes7/cook:do', 'tickets', 1, NULL, 1798476476588, 604800000),
+	('participant/messages', 'asking~1v81g5pes7', '', 0, NULL, 1798476476629, 315360000000),
+	('participant/messages', 'asking~1v81g5pes7', 'cook/do', 0, NULL, 1798476476629, 315360000000),
+	('inbox/kitchen', 'cancelled~2p9e2zp3ho/cook:do', 'tickets', 1, NULL, 1798476476674, 604800000),
+	('inbox/billing', 'dead', 'orders', 1, NULL, 1798476476687, 315360000000),
+	('participant/messages', 'cancelled~2p9e2zp3ho', '', 0, NULL, 1798476476715, 315360000000),
+	('participant/messages', 'cancelled~2p9e2zp3ho', 'cook/do', 0, NULL, 1798476476715, 315360000000);
 INSERT INTO holdfast.holdfast_inbox_parked VALUES
-	('inbox/billing', 'orders', 1, 'key parked', 1798475733985001, 2, 1798475733513, 1798547209586, '1798475733339', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
-	('inbox/billing', 'orders', 1, 'key parked', 1798475733985002, 1, 1798475733513, 1798475734541, '1798475733341', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
+	('inbox/billing', 'orders', 1, 'key parked', 1798476475672001, 2, 1798476474544, 1798539103601, '1798476474154', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
+	('inbox/billing', 'orders', 1, 'key parked', 1798476475672002, 1, 1798476474544, 1798476476796, '1798476474156', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
 INSERT INTO holdfast.holdfast_inbox_session VALUES
-	('inbox/kitchen/tickets', 1, 'host:8531:12:5e229af5-6b2e'),
-	('inbox/kitchen/tickets', 3, 'host:8531:12:5e229af5-6b2e'),
-	('inbox/kitchen/tickets', 2, 'host:8531:12:5e229af5-6b2e'),
-	('inbox/kitchen/tickets', 4, 'host:8531:12:5e229af5-6b2e'),
-	('inbox/kitchen/tickets', 7, 'host:8531:12:5e229af5-6b2e'),
-	('inbox/kitchen/tickets', 5, 'host:8531:12:5e229af5-6b2e'),
-	('inbox/kitchen/tickets', 6, 'host:8531:12:5e229af5-6b2e'),
-	('inbox/kitchen/tickets', 0, 'host:8531:12:5e229af5-6b2e'),
-	('inbox/sagas/replies', 0, 'host:8531:13:5e229af5-6b2e'),
-	('inbox/sagas/replies', 1, 'host:8531:13:5e229af5-6b2e'),
-	('inbox/sagas/replies', 2, 'host:8531:13:5e229af5-6b2e'),
-	('inbox/sagas/replies', 3, 'host:8531:13:5e229af5-6b2e'),
-	('inbox/sagas/replies', 4, 'host:8531:13:5e229af5-6b2e'),
-	('inbox/sagas/replies', 5, 'host:8531:13:5e229af5-6b2e'),
-	('inbox/sagas/replies', 6, 'host:8531:13:5e229af5-6b2e'),
-	('inbox/sagas/replies', 7, 'host:8531:13:5e229af5-6b2e'),
-	('inbox/billing/orders', 0, 'host:8531:11:5e229af5-6b2e'),
-	('inbox/billing/orders', 1, 'host:8531:11:5e229af5-6b2e'),
-	('inbox/billing/orders', 2, 'host:8531:11:5e229af5-6b2e'),
-	('inbox/billing/orders', 3, 'host:8531:11:5e229af5-6b2e'),
-	('inbox/billing/orders', 4, 'host:8531:11:5e229af5-6b2e'),
-	('inbox/billing/orders', 5, 'host:8531:11:5e229af5-6b2e'),
-	('inbox/billing/orders', 6, 'host:8531:11:5e229af5-6b2e'),
-	('inbox/billing/orders', 7, 'host:8531:11:5e229af5-6b2e');
+	('inbox/billing/orders', 0, 'host:22510:11:782ac782-11b5'),
+	('inbox/billing/orders', 1, 'host:22510:11:782ac782-11b5'),
+	('inbox/billing/orders', 4, 'host:22510:11:782ac782-11b5'),
+	('inbox/billing/orders', 3, 'host:22510:11:782ac782-11b5'),
+	('inbox/billing/orders', 2, 'host:22510:11:782ac782-11b5'),
+	('inbox/billing/orders', 5, 'host:22510:11:782ac782-11b5'),
+	('inbox/billing/orders', 6, 'host:22510:11:782ac782-11b5'),
+	('inbox/billing/orders', 7, 'host:22510:11:782ac782-11b5'),
+	('inbox/sagas/replies', 0, 'host:22510:13:782ac782-11b5'),
+	('inbox/sagas/replies', 1, 'host:22510:13:782ac782-11b5'),
+	('inbox/sagas/replies', 2, 'host:22510:13:782ac782-11b5'),
+	('inbox/sagas/replies', 4, 'host:22510:13:782ac782-11b5'),
+	('inbox/sagas/replies', 3, 'host:22510:13:782ac782-11b5'),
+	('inbox/sagas/replies', 5, 'host:22510:13:782ac782-11b5'),
+	('inbox/sagas/replies', 6, 'host:22510:13:782ac782-11b5'),
+	('inbox/sagas/replies', 7, 'host:22510:13:782ac782-11b5'),
+	('inbox/kitchen/tickets', 0, 'host:22510:12:782ac782-11b5'),
+	('inbox/kitchen/tickets', 2, 'host:22510:12:782ac782-11b5'),
+	('inbox/kitchen/tickets', 6, 'host:22510:12:782ac782-11b5'),
+	('inbox/kitchen/tickets', 3, 'host:22510:12:782ac782-11b5'),
+	('inbox/kitchen/tickets', 4, 'host:22510:12:782ac782-11b5'),
+	('inbox/kitchen/tickets', 5, 'host:22510:12:782ac782-11b5'),
+	('inbox/kitchen/tickets', 7, 'host:22510:12:782ac782-11b5'),
+	('inbox/kitchen/tickets', 1, 'host:22510:12:782ac782-11b5');
 INSERT INTO holdfast.holdfast_lease VALUES
-	('drained', 'inbox/mail/orders', 'drain', 1, 1798475733205, 600000, NULL),
-	('drained', 'outbox/default', 'drain', 1, 1798475733205, 600000, NULL),
-	('inbox/sagas/replies', '0', 'host:8531:13:5e229af5-6b2e', 2, 1798475744954, 10000, NULL),
-	('inbox/mail/orders', '0', 'host:8531:2:5e229af5-6b2e', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '1', 'host:8531:2:5e229af5-6b2e', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '4', 'host:8531:2:5e229af5-6b2e', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '5', 'host:8531:2:5e229af5-6b2e', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '2', 'host:8531:2:5e229af5-6b2e', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '3', 'host:8531:2:5e229af5-6b2e', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '6', 'host:8531:2:5e229af5-6b2e', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '7', 'host:8531:2:5e229af5-6b2e', 1, 0, 10000, NULL),
-	('inbox/sagas/replies', '1', 'host:8531:13:5e229af5-6b2e', 2, 1798475744954, 10000, NULL),
-	('inbox/sagas/replies', '2', 'host:8531:13:5e229af5-6b2e', 2, 1798475744954, 10000, NULL),
-	('inbox/billing/orders/members', 'host:8531:11:5e229af5-6b2e', 'host:8531:11:5e229af5-6b2e', 1, 1798475744924, 10000, NULL),
-	('inbox/billing/orders', '0', 'host:8531:11:5e229af5-6b2e', 2, 1798475744953, 10000, NULL),
-	('inbox/billing/orders', '1', 'host:8531:11:5e229af5-6b2e', 2, 1798475744953, 10000, NULL),
-	('inbox/billing/orders', '2', 'host:8531:11:5e229af5-6b2e', 2, 1798475744953, 10000, NULL),
-	('inbox/billing/orders', '3', 'host:8531:11:5e229af5-6b2e', 2, 1798475744953, 10000, NULL),
-	('inbox/billing/orders', '4', 'host:8531:11:5e229af5-6b2e', 2, 1798475744953, 10000, NULL),
-	('inbox/billing/orders', '5', 'host:8531:11:5e229af5-6b2e', 2, 1798475744953, 10000, NULL),
-	('inbox/billing/orders', '6', 'host:8531:11:5e229af5-6b2e', 2, 1798475744953, 10000, NULL),
-	('inbox/billing/orders', '7', 'host:8531:11:5e229af5-6b2e', 2, 1798475744953, 10000, NULL),
-	('inbox/sagas/replies/members', 'host:8531:13:5e229af5-6b2e', 'host:8531:13:5e229af5-6b2e', 1, 1798475744932, 10000, NULL),
-	('inbox/sagas/replies', '3', 'host:8531:13:5e229af5-6b2e', 2, 1798475744954, 10000, NULL),
-	('inbox/sagas/replies', '4', 'host:8531:13:5e229af5-6b2e', 2, 1798475744954, 10000, NULL),
-	('inbox/sagas/replies', '5', 'host:8531:13:5e229af5-6b2e', 2, 1798475744954, 10000, NULL),
-	('inbox/sagas/replies', '6', 'host:8531:13:5e229af5-6b2e', 2, 1798475744954, 10000, NULL),
-	('inbox/sagas/replies', '7', 'host:8531:13:5e229af5-6b2e', 2, 1798475744954, 10000, NULL),
-	('inbox/kitchen/tickets', '0', 'host:8531:12:5e229af5-6b2e', 2, 1798475744950, 10000, NULL),
-	('inbox/kitchen/tickets', '1', 'host:8531:12:5e229af5-6b2e', 2, 1798475744950, 10000, NULL),
-	('inbox/kitchen/tickets', '2', 'host:8531:12:5e229af5-6b2e', 2, 1798475744950, 10000, NULL),
-	('inbox/kitchen/tickets', '3', 'host:8531:12:5e229af5-6b2e', 2, 1798475744950, 10000, NULL),
-	('inbox/kitchen/tickets', '4', 'host:8531:12:5e229af5-6b2e', 2, 1798475744950, 10000, NULL),
-	('inbox/kitchen/tickets', '5', 'host:8531:12:5e229af5-6b2e', 2, 1798475744950, 10000, NULL),
-	('inbox/kitchen/tickets', '6', 'host:8531:12:5e229af5-6b2e', 2, 1798475744950, 10000, NULL),
-	('inbox/kitchen/tickets', '7', 'host:8531:12:5e229af5-6b2e', 2, 1798475744950, 10000, NULL),
-	('drained', 'inbox/billing/orders', 'drain', 1, 1798475734640, 600000, NULL),
-	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798475734640, 600000, NULL),
-	('drained', 'inbox/sagas/replies', 'drain', 1, 1798475734640, 600000, NULL),
-	('drained', 'saga/checkout', 'drain', 1, 1798475734640, 600000, NULL),
-	('drained', 'saga/child', 'drain', 1, 1798475734640, 600000, NULL),
-	('drained', 'saga/index', 'drain', 1, 1798475734640, 600000, NULL),
-	('drained', 'saga/report', 'drain', 1, 1798475734640, 600000, NULL),
-	('drained', 'schedule/report', 'drain', 1, 1798475734640, 600000, NULL),
-	('saga-runners/members', 'host:8531:9:5e229af5-6b2e', 'host:8531:9:5e229af5-6b2e', 1, 1798475744894, 10000, NULL),
-	('outbox/default/members', 'host:8531:10:5e229af5-6b2e', 'host:8531:10:5e229af5-6b2e', 1, 1798475744923, 10000, NULL),
-	('inbox/kitchen/tickets/members', 'host:8531:12:5e229af5-6b2e', 'host:8531:12:5e229af5-6b2e', 1, 1798475744926, 10000, NULL),
-	('outbox/default', 'mover', 'host:8531:10:5e229af5-6b2e', 1, 1798475744959, 10000, NULL);
+	('drained', 'inbox/mail/orders', 'drain', 1, 1798476473931, 600000, NULL),
+	('drained', 'outbox/default', 'drain', 1, 1798476473931, 600000, NULL),
+	('inbox/mail/orders', '0', 'host:22510:2:782ac782-11b5', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '2', 'host:22510:2:782ac782-11b5', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '3', 'host:22510:2:782ac782-11b5', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '1', 'host:22510:2:782ac782-11b5', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '5', 'host:22510:2:782ac782-11b5', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '6', 'host:22510:2:782ac782-11b5', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '4', 'host:22510:2:782ac782-11b5', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '7', 'host:22510:2:782ac782-11b5', 1, 0, 10000, NULL),
+	('drained', 'inbox/billing/orders', 'drain', 1, 1798476476940, 600000, NULL),
+	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798476476940, 600000, NULL),
+	('drained', 'inbox/sagas/replies', 'drain', 1, 1798476476940, 600000, NULL),
+	('drained', 'saga/checkout', 'drain', 1, 1798476476940, 600000, NULL),
+	('drained', 'saga/child', 'drain', 1, 1798476476940, 600000, NULL),
+	('inbox/billing/orders', '0', 'host:22510:11:782ac782-11b5', 2, 1798476487645, 10000, NULL),
+	('inbox/billing/orders', '1', 'host:22510:11:782ac782-11b5', 2, 1798476487645, 10000, NULL),
+	('inbox/billing/orders', '2', 'host:22510:11:782ac782-11b5', 2, 1798476487645, 10000, NULL),
+	('inbox/billing/orders', '5', 'host:22510:11:782ac782-11b5', 2, 1798476487645, 10000, NULL),
+	('inbox/billing/orders', '6', 'host:22510:11:782ac782-11b5', 2, 1798476487645, 10000, NULL),
+	('inbox/billing/orders', '7', 'host:22510:11:782ac782-11b5', 2, 1798476487645, 10000, NULL),
+	('inbox/sagas/replies', '0', 'host:22510:13:782ac782-11b5', 2, 1798476487712, 10000, NULL),
+	('inbox/sagas/replies', '1', 'host:22510:13:782ac782-11b5', 2, 1798476487712, 10000, NULL),
+	('inbox/sagas/replies', '2', 'host:22510:13:782ac782-11b5', 2, 1798476487712, 10000, NULL),
+	('inbox/sagas/replies', '3', 'host:22510:13:782ac782-11b5', 2, 1798476487712, 10000, NULL),
+	('inbox/sagas/replies', '4', 'host:22510:13:782ac782-11b5', 2, 1798476487712, 10000, NULL),
+	('inbox/sagas/replies', '5', 'host:22510:13:782ac782-11b5', 2, 1798476487712, 10000, NULL),
+	('inbox/sagas/replies', '6', 'host:22510:13:782ac782-11b5', 2, 1798476487712, 10000, NULL),
+	('inbox/sagas/replies', '7', 'host:22510:13:782ac782-11b5', 2, 1798476487712, 10000, NULL),
+	('inbox/kitchen/tickets', '0', 'host:22510:12:782ac782-11b5', 2, 1798476487713, 10000, NULL),
+	('inbox/kitchen/tickets', '1', 'host:22510:12:782ac782-11b5', 2, 1798476487713, 10000, NULL),
+	('inbox/kitchen/tickets', '2', 'host:22510:12:782ac782-11b5', 2, 1798476487713, 10000, NULL),
+	('saga-runners/members', 'host:22510:9:782ac782-11b5', 'host:22510:9:782ac782-11b5', 1, 1798476487506, 10000, NULL),
+	('inbox/kitchen/tickets', '3', 'host:22510:12:782ac782-11b5', 2, 1798476487713, 10000, NULL),
+	('inbox/kitchen/tickets', '4', 'host:22510:12:782ac782-11b5', 2, 1798476487713, 10000, NULL),
+	('inbox/kitchen/tickets', '5', 'host:22510:12:782ac782-11b5', 2, 1798476487713, 10000, NULL),
+	('inbox/kitchen/tickets', '6', 'host:22510:12:782ac782-11b5', 2, 1798476487713, 10000, NULL),
+	('inbox/kitchen/tickets', '7', 'host:22510:12:782ac782-11b5', 2, 1798476487713, 10000, NULL),
+	('drained', 'saga/index', 'drain', 1, 1798476476940, 600000, NULL),
+	('drained', 'saga/report', 'drain', 1, 1798476476940, 600000, NULL),
+	('drained', 'schedule/report', 'drain', 1, 1798476476940, 600000, NULL),
+	('outbox/default/members', 'host:22510:10:782ac782-11b5', 'host:22510:10:782ac782-11b5', 1, 1798476487568, 10000, NULL),
+	('inbox/billing/orders/members', 'host:22510:11:782ac782-11b5', 'host:22510:11:782ac782-11b5', 1, 1798476487580, 10000, NULL),
+	('inbox/kitchen/tickets/members', 'host:22510:12:782ac782-11b5', 'host:22510:12:782ac782-11b5', 1, 1798476487595, 10000, NULL),
+	('inbox/billing/orders', '3', 'host:22510:11:782ac782-11b5', 2, 1798476487645, 10000, NULL),
+	('inbox/billing/orders', '4', 'host:22510:11:782ac782-11b5', 2, 1798476487645, 10000, NULL),
+	('outbox/default', 'mover', 'host:22510:10:782ac782-11b5', 1, 1798476487662, 10000, NULL),
+	('inbox/sagas/replies/members', 'host:22510:13:782ac782-11b5', 'host:22510:13:782ac782-11b5', 1, 1798476487602, 10000, NULL);
 INSERT INTO holdfast.holdfast_lock VALUES
-	('import', 1798475734781000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:8531:8:5e229af5-6b2e/1", "leftMs": 5000}]', 1798475734781);
+	('import', 1798476477347000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:22510:8:782ac782-11b5/1", "leftMs": 5000}]', 1798476477347);
 INSERT INTO holdfast.holdfast_outbox VALUES
-	('replica', 6, 0, 7, 1798475735246, '1aa45131-8f8a-45e9-b3d7-fd7bff7e748c', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2bd81e0b6-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798475735222001]],"alive":[["berlin",1798475735222001,{"at":"01a2bd81e0b6-0000-berlin","value":"soup"}]]}}', NULL),
-	('default', 9, 1, 8, 1798475735250, 'd2e57b8f-3d1a-4381-b69c-8d9983f3d2ab', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
+	('replica', 6, 0, 7, 1798476478446, NULL, 'a1177ce5-6a6e-4a50-a5a1-12cbc5c95a96', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2bd8d37cc-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798476478408001]],"alive":[["berlin",1798476478408001,{"at":"01a2bd8d37cc-0000-berlin","value":"soup"}]]}}', NULL),
+	('default', 9, 1, 8, 1798476478451, NULL, '15f6bd89-3bf0-461a-bd1c-aa7e287758c5', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_outbox_floor VALUES
-	('default', 2, '1798475731.91404 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
+	('default', 3, '1798476471.50237 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
 INSERT INTO holdfast.holdfast_outbox_later VALUES
-	(1, 'default', 13, 1798562133347, 1798475733347, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
+	(1, 'default', 13, 1798562874171, 1798476474171, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_queue_group VALUES
-	(131375709170941, 'orders', 'mail', 8),
-	(131412727745796, 'orders', 'billing', 8),
-	(34647793154618, 'replies', 'sagas', 8),
-	(35501130570839, 'tickets', 'kitchen', 8);
+	(99857965984258, 'orders', 'mail', 8),
+	(21860488902662, 'orders', 'billing', 8),
+	(63247428388787, 'tickets', 'kitchen', 8),
+	(93897128244461, 'replies', 'sagas', 8);
 INSERT INTO holdfast.holdfast_queue_head VALUES
 	(1, 6, NULL);
 INSERT INTO holdfast.holdfast_queue_message VALUES
-	(0, 1798475733330, 1798475733513, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
-	(1, 1798475733334, 1798475733513, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
-	(2, 1798475733339, 1798475733513, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
-	(3, 1798475733341, 1798475733513, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
-	(4, 1798475734128, 1798475734218, 15, 0, 'tickets', 'cancelled~vdz9l48to/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~vdz9l48to","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
-	(5, 1798475734128, 1798475734218, 11, 0, 'tickets', 'asking~10sriu11hp/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~10sriu11hp","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+	(0, 1798476474140, 1798476474544, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
+	(1, 1798476474143, 1798476474544, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
+	(2, 1798476474154, 1798476474544, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
+	(3, 1798476474156, 1798476474544, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
+	(4, 1798476475685, 1798476476119, 11, 0, 'tickets', 'asking~1v81g5pes7/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~1v81g5pes7","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
+	(5, 1798476475685, 1798476476119, 15, 0, 'tickets', 'cancelled~2p9e2zp3ho/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~2p9e2zp3ho","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 INSERT INTO holdfast.holdfast_queue_pending VALUES
-	(131375709170941, 0, 1798475733513, 5),
-	(131375709170941, 1, 1798475733513, 7),
-	(131375709170941, 2, 1798475733513, 1),
-	(131375709170941, 3, 1798475733513, 1);
+	(99857965984258, 0, 1798476474544, 5),
+	(99857965984258, 1, 1798476474544, 7),
+	(99857965984258, 2, 1798476474544, 1),
+	(99857965984258, 3, 1798476474544, 1);
 INSERT INTO holdfast.holdfast_queue_topic VALUES
 	('orders', 0, 0),
-	('replies', 0, 0),
-	('tickets', 0, 0);
+	('tickets', 0, 0),
+	('replies', 0, 0);
 INSERT INTO holdfast.holdfast_replica_member VALUES
 	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_replica_record VALUES
-	('cart', 'ada', '[["berlin",1798475735222001]]', '[["berlin",1798475735222001,{"at":"01a2bd81e0b6-0000-berlin","value":"soup"}]]', 0, 20686664205384, 262882487282918, 1798475735226, 0);
+	('cart', 'ada', '[["berlin",1798476478408001]]', '[["berlin",1798476478408001,{"at":"01a2bd8d37cc-0000-berlin","value":"soup"}]]', 0, 20686664205384, 212242004101401, 1798476478417, 0);
 INSERT INTO holdfast.holdfast_saga VALUES
-	(23434534890692, 1798475733392, NULL, NULL, 315360000000, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798562133392, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(249387316842856, 1798475733395, NULL, NULL, 2592000000, 0, 0, '2a135eda-e80e-44be-8b47-68ea5ef9849b', 'index', NULL, NULL, '', 'page', NULL, 'hBSe1SrjMv-5LVbU', '"last"', NULL, NULL, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798562133404, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(122703948471857, 1798475733362, NULL, NULL, 315360000000, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798562133872, 1, 'host:8531:3:5e229af5-6b2e', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(177430854217416, 1798475733370, NULL, NULL, 315360000000, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:8531:3:5e229af5-6b2e', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(227079107549413, 1798475733366, NULL, NULL, 315360000000, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:8531:3:5e229af5-6b2e', NULL, NULL, 'running', NULL, 'saga "parent/child"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(54855029064976, 1798475733372, NULL, NULL, 315360000000, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:8531:3:5e229af5-6b2e', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(21301409437148, 1798475733960, NULL, 227079107549413, 315360000000, 0, 0, 'parent/child', 'child', 'parent', NULL, NULL, NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798562134111, 1, 'host:8531:3:5e229af5-6b2e', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(88549908311724, 1798475733379, NULL, NULL, 315360000000, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:8531:3:5e229af5-6b2e', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(103814065214413, 1798475733373, NULL, NULL, 315360000000, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:8531:3:5e229af5-6b2e', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(225228274761745, 1798475733359, NULL, NULL, 315360000000, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:8531:3:5e229af5-6b2e', NULL, 1798475734401, 'completed', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(29014819925334, 1798475733390, NULL, NULL, 315360000000, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:8531:3:5e229af5-6b2e', NULL, NULL, 'stuck', NULL, '{"group":"ad87ef1434","headline":"compensate of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"compensate of step \"reserve\"","position":"0","phase":"compensate"}', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(5987155255150, 1798475733380, NULL, NULL, 315360000000, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798475734949, 2, 'host:8531:9:5e229af5-6b2e', 1, NULL, 'running', NULL, 'retry of do "charge"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(135956193756108, 1798475733382, NULL, NULL, 315360000000, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798475734949, 2, 'host:8531:9:5e229af5-6b2e', 1, NULL, 'compensating', NULL, 'retry of compensate "reserve"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(202414619485573, 1798475735219, NULL, NULL, 315360000000, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798475735219, 1, 'host:8531:9:5e229af5-6b2e', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(79213090198517, 1798475735231, NULL, NULL, 315360000000, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798475735231, 1, 'host:8531:9:5e229af5-6b2e', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT);
+	(216992549355822, 1798476474288, NULL, NULL, 315360000000, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798562874288, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(241133848944777, 1798476474305, NULL, NULL, 2592000000, 0, 0, '19b1da0f-3f54-48b6-8a67-7edf3de1bc15', 'index', NULL, NULL, '', 'page', NULL, 'hBSe1SrjMv-5LVbU', '"last"', NULL, NULL, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798562874313, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(27373430182084, 1798476474225, NULL, NULL, 315360000000, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:22510:3:782ac782-11b5', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(259835860558494, 1798476474212, NULL, NULL, 315360000000, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:22510:3:782ac782-11b5', NULL, NULL, 'running', NULL, 'saga "parent/child"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(238716729345435, 1798476474197, NULL, NULL, 315360000000, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798562875458, 1, 'host:22510:3:782ac782-11b5', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(72527642448158, 1798476474236, NULL, NULL, 315360000000, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:22510:3:782ac782-11b5', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(189644430937111, 1798476474250, NULL, NULL, 315360000000, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:22510:3:782ac782-11b5', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(274383594342636, 1798476474256, NULL, NULL, 315360000000, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:22510:3:782ac782-11b5', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(225046059127311, 1798476475454, NULL, 259835860558494, 315360000000, 0, 0, 'parent/child', 'child', 'parent', NULL, NULL, NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798562875918, 1, 'host:22510:3:782ac782-11b5', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(277452884197104, 1798476474187, NULL, NULL, 315360000000, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:22510:3:782ac782-11b5', NULL, 1798476476208, 'completed', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(198117123925207, 1798476474286, NULL, NULL, 315360000000, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:22510:3:782ac782-11b5', NULL, NULL, 'stuck', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(185961013003458, 1798476474270, NULL, NULL, 315360000000, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798538561682, 2, 'host:22510:9:782ac782-11b5', NULL, NULL, 'running', NULL, 'retry of do "charge"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(66018687826234, 1798476474276, NULL, NULL, 315360000000, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798545440316, 2, 'host:22510:9:782ac782-11b5', NULL, NULL, 'compensating', NULL, 'retry of compensate "reserve"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(245330466495410, 1798476478351, NULL, NULL, 315360000000, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798476478351, 1, 'host:22510:9:782ac782-11b5', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(85882657399306, 1798476478427, NULL, NULL, 315360000000, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798476478427, 1, 'host:22510:9:782ac782-11b5', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT);
 INSERT INTO holdfast.holdfast_saga_call VALUES
-	(225228274761745, 1798475733721, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798475733747, NULL),
-	(122703948471857, 1798475733721, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798475733747, NULL),
-	(177430854217416, 1798475733721, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798475733751, NULL),
-	(227079107549413, 1798475733721, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798475733752, NULL),
-	(54855029064976, 1798475733721, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798475733895, NULL),
-	(225228274761745, 1798475733792, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798475733871, NULL),
-	(122703948471857, 1798475733799, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798475733871, NULL),
-	(122703948471857, 1798475733872, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, 1798562133872, 1798475733872, NULL),
-	(177430854217416, 1798475733834, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798475733913, NULL),
-	(227079107549413, 1798475733846, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798475733913, NULL),
-	(227079107549413, 1798475733918, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL),
-	(103814065214413, 1798475733721, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798475733945, NULL),
-	(88549908311724, 1798475733721, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798475734087, NULL),
-	(5987155255150, 1798475733721, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798475734089, NULL),
-	(54855029064976, 1798475733926, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798475734081, NULL),
-	(103814065214413, 1798475733973, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798475734166, NULL),
-	(21301409437148, 1798475734111, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, 1798562134111, 1798475734111, NULL),
-	(5987155255150, 1798475734125, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', 1798520426470, NULL, NULL),
-	(88549908311724, 1798475734123, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798475734149, NULL),
-	(88549908311724, 1798475734154, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL),
-	(103814065214413, 1798475734176, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL),
-	(135956193756108, 1798475734281, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798475734303, NULL),
-	(135956193756108, 1798475734304, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, 1798475734304, NULL),
-	(29014819925334, 1798475734333, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, 1798475734380, NULL),
-	(29014819925334, 1798475734380, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, 1798475734380, NULL),
-	(135956193756108, 1798475733721, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', 1798555057608, 1798475734267, NULL),
-	(202414619485573, 1798475735219, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798475735239, NULL),
-	(29014819925334, 1798475733721, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, 1798475734298, NULL),
-	(225228274761745, 1798475733872, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, 1798475734377, NULL),
-	(202414619485573, 1798475735241, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL);
+	(259835860558494, 1798476474974, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798476475061, NULL),
+	(277452884197104, 1798476474974, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798476475070, NULL),
+	(238716729345435, 1798476474974, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798476475071, NULL),
+	(27373430182084, 1798476474975, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798476475077, NULL),
+	(274383594342636, 1798476474975, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798476475246, NULL),
+	(72527642448158, 1798476474975, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798476475244, NULL),
+	(189644430937111, 1798476474975, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798476475245, NULL),
+	(259835860558494, 1798476475100, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798476475193, NULL),
+	(277452884197104, 1798476475131, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798476475193, NULL),
+	(27373430182084, 1798476475140, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798476475193, NULL),
+	(259835860558494, 1798476475241, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(238716729345435, 1798476475270, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798476475457, NULL),
+	(72527642448158, 1798476475305, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798476475474, NULL),
+	(189644430937111, 1798476475320, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798476475474, NULL),
+	(274383594342636, 1798476475322, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798476475474, NULL),
+	(238716729345435, 1798476475458, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798562875458, 1798476475458, NULL),
+	(189644430937111, 1798476475487, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL),
+	(274383594342636, 1798476475487, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL),
+	(185961013003458, 1798476474975, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798476475527, NULL),
+	(185961013003458, 1798476475570, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798476475949}', 1798538561682, NULL, NULL),
+	(225046059127311, 1798476475918, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798562875918, 1798476475918, NULL),
+	(66018687826234, 1798476475926, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798476476005, NULL),
+	(198117123925207, 1798476475939, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798476476005, NULL),
+	(66018687826234, 1798476476006, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798476476006, NULL),
+	(198117123925207, 1798476476007, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798476476007, NULL),
+	(198117123925207, 1798476474975, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798476475884, NULL),
+	(277452884197104, 1798476475241, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, 1798476476179, NULL),
+	(66018687826234, 1798476474975, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798476476284}', 1798545440316, 1798476475883, NULL),
+	(245330466495410, 1798476478352, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798476478375, NULL),
+	(245330466495410, 1798476478385, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_saga_runner VALUES
 	('checkout', ''),
 	('child', ''),
 	('index', ''),
 	('report', ''),
-	('checkout', 'host:8531:9:5e229af5-6b2e'),
-	('child', 'host:8531:9:5e229af5-6b2e'),
-	('index', 'host:8531:9:5e229af5-6b2e'),
-	('report', 'host:8531:9:5e229af5-6b2e');
+	('checkout', 'host:22510:9:782ac782-11b5'),
+	('child', 'host:22510:9:782ac782-11b5'),
+	('index', 'host:22510:9:782ac782-11b5'),
+	('report', 'host:22510:9:782ac782-11b5');
 INSERT INTO holdfast.holdfast_saga_schedule VALUES
-	('report', 1798475733530, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:8531:9:5e229af5-6b2e","isFunction":true}]', NULL, NULL);
+	('report', 1798476474509, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:22510:9:782ac782-11b5","isFunction":true}]', NULL, NULL);
 INSERT INTO holdfast.holdfast_saga_signal VALUES
-	(1798475735234264, 'signalled', 54855029064976, 'checkout', 'approved', '419c3bed-0d7d-466d-a7d7-e7246a94fc52', 'null', 1798475735234, NULL),
-	(1798475735235674, 'cancelled', 88549908311724, 'checkout', '/cancel', 'd626b5d6-6a31-40cf-b65b-880aedbab456', NULL, 1798475735236, NULL);
+	(1798476478430545, 'signalled', 72527642448158, 'checkout', 'approved', '4cca96a4-3f0f-4c46-99da-3a7c8cc4d7fd', 'null', 1798476478431, NULL),
+	(1798476478443037, 'cancelled', 274383594342636, 'checkout', '/cancel', '14747d6a-bef1-4eaf-885c-95fa543fe2aa', NULL, 1798476478443, NULL);
 INSERT INTO holdfast.holdfast_schema VALUES
 	(1, 1, 1);
 INSERT INTO public.effect VALUES
 	('request', ''),
+	('parent reserve', ''),
 	('completed reserve', ''),
 	('sleeping reserve', ''),
 	('waiting reserve', ''),
-	('parent reserve', ''),
 	('signalled reserve', ''),
 	('asking reserve', ''),
-	('retrying reserve', ''),
 	('cancelled reserve', ''),
+	('retrying reserve', ''),
 	('compensating reserve', ''),
 	('stuck reserve', ''),
 	('completed ship', ''),
 	('billing handled', ''),
-	('cancelled cook', '["replies","cancelled~vdz9l48to","cook"]'),
-	('asking cook', '["replies","asking~10sriu11hp","cook"]'),
+	('asking cook', '["replies","asking~1v81g5pes7","cook"]'),
+	('cancelled cook', '["replies","cancelled~2p9e2zp3ho","cook"]'),
 	('crashed reserve', ''),
-	('given', '{"key":"28830560-9a13-81ac-9737-7983812d9fa4","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NDc1NzM1MjIyMDAxXV0","id":"7825488622542424286","token":"1798475734781000"}');
-SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798475731930459, true);
+	('given', '{"key":"95d90819-3950-86bf-92e3-a732f33f75b0","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NDc2NDc4NDA4MDAxXV0","id":"7825488622542424286","token":"1798476477347000"}');
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798476471518795, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_later_id_seq', 1, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_sequence_seq', 8, true);
 ALTER TABLE ONLY holdfast.holdfast_audit
@@ -967,6 +971,7 @@ CREATE INDEX holdfast_outbox_key_queue_due ON holdfast.holdfast_outbox_key_queue
 CREATE INDEX holdfast_outbox_later_due ON holdfast.holdfast_outbox_later USING btree (partition_no, name, due_at_ms, id);
 CREATE INDEX holdfast_outbox_later_message ON holdfast.holdfast_outbox_later USING btree (message_id);
 CREATE INDEX holdfast_outbox_parked_key_queue ON holdfast.holdfast_outbox_parked USING btree (key_queue, name, sequence);
+CREATE INDEX holdfast_queue_message_end ON holdfast.holdfast_queue_message USING btree (topic, ((appended_at_ms + ("substring"(headers, '[{,] *"holdfast-retention": *"[0-9]+,([0-9]{1,18})"'::text))::bigint))) WHERE ((appended_at_ms + ("substring"(headers, '[{,] *"holdfast-retention": *"[0-9]+,([0-9]{1,18})"'::text))::bigint) IS NOT NULL);
 CREATE INDEX holdfast_queue_topic_swept ON holdfast.holdfast_queue_topic USING btree (topic) WHERE (first_offset > 0);
 CREATE INDEX holdfast_replica_ack_at ON holdfast.holdfast_replica_ack USING btree (at_ms);
 CREATE INDEX holdfast_replica_conflict_at ON holdfast.holdfast_replica_conflict USING btree (at_ms, id);

@@ -3,83 +3,84 @@ BEGIN TRANSACTION;
 CREATE TABLE IF NOT EXISTS "holdfast_schema" (id integer primary key, version integer not null, readable_from integer not null);
 INSERT INTO holdfast_schema VALUES(1,1,1);
 CREATE TABLE IF NOT EXISTS "holdfast_lease" (scope text not null, name text not null, owner text not null, epoch integer not null, until_ms integer not null, ttl_ms integer not null default 10000, heartbeat text, primary key (scope, name)) without rowid;
-INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798475736491,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798475736491,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798475736099,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798475736491,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798475736099,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/checkout','drain',1,1798475736491,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/child','drain',1,1798475736491,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/index','drain',1,1798475736491,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/report','drain',1,1798475736491,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798475736491,600000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:8531:24:5e229af5-6b2e',2,1798475746585,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:8531:24:5e229af5-6b2e',2,1798475746585,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:8531:24:5e229af5-6b2e',2,1798475746585,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:8531:24:5e229af5-6b2e',2,1798475746585,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:8531:24:5e229af5-6b2e',2,1798475746585,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:8531:24:5e229af5-6b2e',2,1798475746585,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:8531:24:5e229af5-6b2e',2,1798475746585,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:8531:24:5e229af5-6b2e',2,1798475746585,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:8531:24:5e229af5-6b2e','host:8531:24:5e229af5-6b2e',1,1798475746584,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:8531:25:5e229af5-6b2e',2,1798475746586,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:8531:25:5e229af5-6b2e',2,1798475746586,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:8531:25:5e229af5-6b2e',2,1798475746586,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:8531:25:5e229af5-6b2e',2,1798475746586,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:8531:25:5e229af5-6b2e',2,1798475746586,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:8531:25:5e229af5-6b2e',2,1798475746586,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:8531:25:5e229af5-6b2e',2,1798475746586,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:8531:25:5e229af5-6b2e',2,1798475746586,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:8531:25:5e229af5-6b2e','host:8531:25:5e229af5-6b2e',1,1798475746584,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:8531:15:5e229af5-6b2e',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:8531:15:5e229af5-6b2e',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:8531:15:5e229af5-6b2e',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:8531:15:5e229af5-6b2e',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:8531:15:5e229af5-6b2e',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:8531:15:5e229af5-6b2e',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:8531:15:5e229af5-6b2e',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:8531:15:5e229af5-6b2e',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:8531:26:5e229af5-6b2e',2,1798475746589,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:8531:26:5e229af5-6b2e',2,1798475746589,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:8531:26:5e229af5-6b2e',2,1798475746589,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:8531:26:5e229af5-6b2e',2,1798475746589,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:8531:26:5e229af5-6b2e',2,1798475746589,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:8531:26:5e229af5-6b2e',2,1798475746589,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:8531:26:5e229af5-6b2e',2,1798475746589,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:8531:26:5e229af5-6b2e',2,1798475746589,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:8531:26:5e229af5-6b2e','host:8531:26:5e229af5-6b2e',1,1798475746585,10000,NULL);
-INSERT INTO holdfast_lease VALUES('outbox/default/members','host:8531:23:5e229af5-6b2e','host:8531:23:5e229af5-6b2e',1,1798475746576,10000,NULL);
-INSERT INTO holdfast_lease VALUES('saga-runners/members','host:8531:22:5e229af5-6b2e','host:8531:22:5e229af5-6b2e',1,1798475746577,10000,'098d09ec-73d4-47b1-9bc3-8c62e5040db5');
+INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798476480854,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798476480854,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798476479994,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798476480854,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798476479994,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/checkout','drain',1,1798476480854,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/child','drain',1,1798476480854,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/index','drain',1,1798476480854,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/report','drain',1,1798476480854,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798476480854,600000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:22510:24:782ac782-11b5',2,1798476491008,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:22510:24:782ac782-11b5',2,1798476491008,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:22510:24:782ac782-11b5',2,1798476491008,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:22510:24:782ac782-11b5',2,1798476491008,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:22510:24:782ac782-11b5',2,1798476491008,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:22510:24:782ac782-11b5',2,1798476491008,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:22510:24:782ac782-11b5',2,1798476491008,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:22510:24:782ac782-11b5',2,1798476491008,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:22510:24:782ac782-11b5','host:22510:24:782ac782-11b5',1,1798476491006,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:22510:25:782ac782-11b5',2,1798476491029,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:22510:25:782ac782-11b5',2,1798476491029,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:22510:25:782ac782-11b5',2,1798476491029,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:22510:25:782ac782-11b5',2,1798476491029,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:22510:25:782ac782-11b5',2,1798476491029,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:22510:25:782ac782-11b5',2,1798476491029,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:22510:25:782ac782-11b5',2,1798476491029,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:22510:25:782ac782-11b5',2,1798476491029,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:22510:25:782ac782-11b5','host:22510:25:782ac782-11b5',1,1798476491007,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:22510:15:782ac782-11b5',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:22510:15:782ac782-11b5',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:22510:15:782ac782-11b5',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:22510:15:782ac782-11b5',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:22510:15:782ac782-11b5',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:22510:15:782ac782-11b5',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:22510:15:782ac782-11b5',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:22510:15:782ac782-11b5',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:22510:26:782ac782-11b5',2,1798476491030,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:22510:26:782ac782-11b5',2,1798476491030,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:22510:26:782ac782-11b5',2,1798476491030,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:22510:26:782ac782-11b5',2,1798476491030,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:22510:26:782ac782-11b5',2,1798476491030,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:22510:26:782ac782-11b5',2,1798476491030,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:22510:26:782ac782-11b5',2,1798476491030,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:22510:26:782ac782-11b5',2,1798476491030,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:22510:26:782ac782-11b5','host:22510:26:782ac782-11b5',1,1798476491008,10000,NULL);
+INSERT INTO holdfast_lease VALUES('outbox/default/members','host:22510:23:782ac782-11b5','host:22510:23:782ac782-11b5',1,1798476490994,10000,NULL);
+INSERT INTO holdfast_lease VALUES('saga-runners/members','host:22510:22:782ac782-11b5','host:22510:22:782ac782-11b5',1,1798476491004,10000,'c4267895-f34a-40c6-97a1-152acf33a554');
 CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (id text not null, beat integer not null, until_ms integer not null, ttl_ms integer not null, primary key (id, beat));
-INSERT INTO holdfast_heartbeat VALUES('5dcce3b5-c40f-40d9-89aa-6a60fbe4821c',1,1798475746052,10000);
-INSERT INTO holdfast_heartbeat VALUES('11be9d11-6529-4e4b-8c81-6b20edd126df',4,1798475746231,10000);
-INSERT INTO holdfast_heartbeat VALUES('098d09ec-73d4-47b1-9bc3-8c62e5040db5',4,1798475746577,10000);
+INSERT INTO holdfast_heartbeat VALUES('8026d53c-b637-4009-949c-16e6513f3d8a',1,1798476489828,10000);
+INSERT INTO holdfast_heartbeat VALUES('dcaac5b3-75ec-4eac-a3b6-bb4a8ac5a1b4',4,1798476490232,10000);
+INSERT INTO holdfast_heartbeat VALUES('c4267895-f34a-40c6-97a1-152acf33a554',4,1798476491003,10000);
 CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (scope text not null, id text not null, phase text not null, epoch integer not null, result text, recorded_at_ms integer not null, retention_ms integer not null default 604800000, primary key (scope, id, phase)) without rowid;
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798475736394,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798475736386,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~uaheob655/cook:do','tickets',1,NULL,1798475736466,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~2ji1e9gd25/cook:do','tickets',1,NULL,1798475736468,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798475736136,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~uaheob655','',0,NULL,1798475736467,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~uaheob655','cook/do',0,NULL,1798475736467,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~2ji1e9gd25','',0,NULL,1798475736468,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~2ji1e9gd25','cook/do',0,NULL,1798475736468,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798476480575,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798476480567,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~12ku3xhig2/cook:do','tickets',1,NULL,1798476480785,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~1ad58dwn4q/cook:do','tickets',1,NULL,1798476480793,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798476480051,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~12ku3xhig2','',0,NULL,1798476480789,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~12ku3xhig2','cook/do',0,NULL,1798476480789,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1ad58dwn4q','',0,NULL,1798476480794,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1ad58dwn4q','cook/do',0,NULL,1798476480794,315360000000);
 CREATE TABLE IF NOT EXISTS "holdfast_fence" (resource text primary key, token integer not null, holder text not null) without rowid;
-INSERT INTO holdfast_fence VALUES('import',1798475736542000,'host:8531:21:5e229af5-6b2e/1');
+INSERT INTO holdfast_fence VALUES('import',1798476480923000,'host:22510:21:782ac782-11b5/1');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   sequence integer primary key autoincrement,
   name text not null,
   partition_no integer not null,
   has_random_id integer not null default 0,
   published_at_ms integer not null default (cast((julianday('now') - 2440587.5) * 86400000.0 as integer)),
+  ready_at_ms integer,
   message_id text not null,
   topic text not null,
   message_key text,
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798475736681,'1b57dd13-8587-439d-b51e-dc88f07ae8f1','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2bd81e660-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798475736672001]],"alive":[["berlin",1798475736672001,{"at":"01a2bd81e660-0000-berlin","value":"soup"}]]}}',NULL);
-INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798475736681,'24276b6c-fe3f-4c82-9912-359592e7641b','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798476481221,NULL,'c6236252-5894-448b-bb3c-501bdfe959b1','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2bd8d42b4-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798476481203001]],"alive":[["berlin",1798476481203001,{"at":"01a2bd8d42b4-0000-berlin","value":"soup"}]]}}',NULL);
+INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798476481221,NULL,'02d66899-f243-4506-81ff-0690abf98c4a','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   id integer primary key autoincrement,
   name text not null,
@@ -92,7 +93,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798562136143,1798475736143,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798562880070,1798476480070,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_parked" (
   name text not null,
   partition_no integer not null,
@@ -121,6 +122,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_dead_letter" (
   partition_no integer,
   attempts integer not null,
   retry_requested integer not null default 0,
+  requested_at_ms integer,
   is_overtaken integer not null default 0,
   failed_at_ms integer not null default (cast((julianday('now') - 2440587.5) * 86400000.0 as integer)),
   published_at_ms integer,
@@ -133,36 +135,36 @@ CREATE TABLE IF NOT EXISTS "holdfast_dead_letter" (
   cause text not null default '',
   error text
 );
-INSERT INTO holdfast_dead_letter VALUES('b6a23258-3fc0-4c15-81ec-32af479ad043','inbox/billing',7,1,0,0,1798475736396,1798475736138,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+INSERT INTO holdfast_dead_letter VALUES('88abc83b-c472-4a57-85c4-af1280acefa1','inbox/billing',7,1,0,NULL,0,1798476480575,1798476480069,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_attempt" (scope text not null, id text not null, phase text not null, attempts integer not null, started_at_ms integer not null, primary key (scope, id, phase)) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_session" (scope text not null, partition_no integer not null, owner text not null, primary key (scope, partition_no));
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:8531:24:5e229af5-6b2e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:8531:24:5e229af5-6b2e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:8531:24:5e229af5-6b2e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:8531:24:5e229af5-6b2e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:8531:24:5e229af5-6b2e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:8531:24:5e229af5-6b2e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:8531:24:5e229af5-6b2e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:8531:24:5e229af5-6b2e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:8531:25:5e229af5-6b2e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:8531:25:5e229af5-6b2e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:8531:25:5e229af5-6b2e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:8531:25:5e229af5-6b2e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:8531:25:5e229af5-6b2e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:8531:25:5e229af5-6b2e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:8531:25:5e229af5-6b2e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:8531:25:5e229af5-6b2e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:8531:26:5e229af5-6b2e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:8531:26:5e229af5-6b2e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:8531:26:5e229af5-6b2e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:8531:26:5e229af5-6b2e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:8531:26:5e229af5-6b2e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:8531:26:5e229af5-6b2e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:8531:26:5e229af5-6b2e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:8531:26:5e229af5-6b2e');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:22510:24:782ac782-11b5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:22510:24:782ac782-11b5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:22510:24:782ac782-11b5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:22510:24:782ac782-11b5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:22510:24:782ac782-11b5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:22510:24:782ac782-11b5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:22510:24:782ac782-11b5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:22510:24:782ac782-11b5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:22510:25:782ac782-11b5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:22510:25:782ac782-11b5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:22510:25:782ac782-11b5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:22510:25:782ac782-11b5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:22510:25:782ac782-11b5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:22510:25:782ac782-11b5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:22510:25:782ac782-11b5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:22510:25:782ac782-11b5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:22510:26:782ac782-11b5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:22510:26:782ac782-11b5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:22510:26:782ac782-11b5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:22510:26:782ac782-11b5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:22510:26:782ac782-11b5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:22510:26:782ac782-11b5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:22510:26:782ac782-11b5');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:22510:26:782ac782-11b5');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (scope text not null, topic text not null, partition_no integer not null, key_queue text not null, sequence integer not null, attempt integer not null, parked_at_ms integer not null, due_at_ms integer not null, published_at_ms text not null, message_id text not null, message_key text, headers text not null, payload text not null, error text, request text, primary key (message_id, scope, topic));
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798475736291001,2,1798475736283,1798523372337,'1798475736139','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798475736291002,1,1798475736283,1798475736387,'1798475736139','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798476480343001,2,1798476480327,1798525057148,'1798476480069','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798476480343002,1,1798476480327,1798476480573,'1798476480070','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_head" (id integer primary key, next_offset integer not null default 0, broker text) without rowid;
 INSERT INTO holdfast_queue_head VALUES(1,6,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_topic" (topic text primary key, removed integer not null, first_offset integer not null default 0);
@@ -170,33 +172,33 @@ INSERT INTO holdfast_queue_topic VALUES('orders',0,0);
 INSERT INTO holdfast_queue_topic VALUES('tickets',0,0);
 INSERT INTO holdfast_queue_topic VALUES('replies',0,0);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_group" (id integer primary key, topic text not null, group_name text not null, partitions integer not null, unique (topic, group_name));
-INSERT INTO holdfast_queue_group VALUES(74005027833879,'orders','mail',8);
-INSERT INTO holdfast_queue_group VALUES(85066398095991,'tickets','kitchen',8);
-INSERT INTO holdfast_queue_group VALUES(117900769605998,'replies','sagas',8);
-INSERT INTO holdfast_queue_group VALUES(120877867064855,'orders','billing',8);
-CREATE TABLE IF NOT EXISTS "holdfast_consumer" (topic text not null, name text not null, group_name text not null, renames integer not null default 0, removed_at_offset integer, primary key (topic, name));
-INSERT INTO holdfast_consumer VALUES('orders','mail','mail',0,NULL);
-INSERT INTO holdfast_consumer VALUES('orders','billing','billing',0,NULL);
-INSERT INTO holdfast_consumer VALUES('tickets','kitchen','kitchen',0,NULL);
-INSERT INTO holdfast_consumer VALUES('replies','sagas','sagas',0,NULL);
+INSERT INTO holdfast_queue_group VALUES(58522877597312,'tickets','kitchen',8);
+INSERT INTO holdfast_queue_group VALUES(111326168659498,'orders','billing',8);
+INSERT INTO holdfast_queue_group VALUES(116696462389255,'orders','mail',8);
+INSERT INTO holdfast_queue_group VALUES(132347685884791,'replies','sagas',8);
+CREATE TABLE IF NOT EXISTS "holdfast_consumer" (topic text not null, name text not null, group_name text not null, renames integer not null default 0, deployed_at_ms integer, removed_at_offset integer, primary key (topic, name));
+INSERT INTO holdfast_consumer VALUES('orders','mail','mail',0,NULL,NULL);
+INSERT INTO holdfast_consumer VALUES('orders','billing','billing',0,NULL,NULL);
+INSERT INTO holdfast_consumer VALUES('tickets','kitchen','kitchen',0,NULL,NULL);
+INSERT INTO holdfast_consumer VALUES('replies','sagas','sagas',0,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_message" (log_offset integer not null, published_at_ms integer not null, appended_at_ms integer not null, partition_no smallint not null, has_random_id smallint not null default 0, topic text not null, message_id text not null, message_key text, payload text not null, headers text, primary key (topic, log_offset)) without rowid;
-INSERT INTO holdfast_queue_message VALUES(0,1798475736137,1798475736283,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(1,1798475736138,1798475736283,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(2,1798475736139,1798475736283,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(3,1798475736139,1798475736283,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(4,1798475736440,1798475736459,11,0,'tickets','asking~uaheob655/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~uaheob655","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
-INSERT INTO holdfast_queue_message VALUES(5,1798475736440,1798475736459,15,0,'tickets','cancelled~2ji1e9gd25/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~2ji1e9gd25","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(0,1798476480068,1798476480327,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(1,1798476480069,1798476480327,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(2,1798476480069,1798476480327,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(3,1798476480070,1798476480327,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(4,1798476480707,1798476480781,11,0,'tickets','asking~12ku3xhig2/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~12ku3xhig2","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(5,1798476480707,1798476480781,15,0,'tickets','cancelled~1ad58dwn4q/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1ad58dwn4q","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (group_id integer not null, log_offset integer not null, appended_at_ms integer not null, partition_no integer not null, primary key (group_id, partition_no, log_offset)) without rowid;
-INSERT INTO holdfast_queue_pending VALUES(74005027833879,2,1798475736283,1);
-INSERT INTO holdfast_queue_pending VALUES(74005027833879,3,1798475736283,1);
-INSERT INTO holdfast_queue_pending VALUES(74005027833879,0,1798475736283,5);
-INSERT INTO holdfast_queue_pending VALUES(74005027833879,1,1798475736283,7);
+INSERT INTO holdfast_queue_pending VALUES(116696462389255,2,1798476480327,1);
+INSERT INTO holdfast_queue_pending VALUES(116696462389255,3,1798476480327,1);
+INSERT INTO holdfast_queue_pending VALUES(116696462389255,0,1798476480327,5);
+INSERT INTO holdfast_queue_pending VALUES(116696462389255,1,1798476480327,7);
 CREATE TABLE IF NOT EXISTS "holdfast_two_phase_log" (name text primary key, id text not null, verified text not null default '{}', pruned_before_ms integer not null default 0) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_two_phase" (id text primary key, log text not null, decision text not null, participants text not null, decided_by text not null, begun_at_ms integer not null, decided_at_ms integer not null, finished_at_ms integer, lost_in text, xid integer, retention_ms integer not null default 3600000) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_two_phase_receipt" (log text not null, participant text not null, begun_at_ms integer not null, id text not null, primary key (log, participant, begun_at_ms, id)) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_two_phase_pruned" (log text not null, participant text not null, before_ms integer not null, primary key (log, participant)) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_lock" (name text primary key, token integer not null, entries text not null, changed_ms integer not null) without rowid;
-INSERT INTO holdfast_lock VALUES('import',1798475736542000,'[{"holder":"host:8531:21:5e229af5-6b2e/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798475736542);
+INSERT INTO holdfast_lock VALUES('import',1798476480923000,'[{"holder":"host:22510:21:782ac782-11b5/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798476480923);
 CREATE TABLE IF NOT EXISTS "holdfast_id_counter" (name text not null, instance integer not null, next_sequence integer not null, primary key (name, instance)) without rowid;
 INSERT INTO holdfast_id_counter VALUES('ids',1,4096);
 CREATE TABLE IF NOT EXISTS "holdfast_saga" (
@@ -256,21 +258,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga" (
     when flow_key is not null then '/queue'
     else '/runner' end) stored
 );
-INSERT INTO holdfast_saga VALUES(106363011484510,1798475736145,NULL,NULL,315360000000,0,0,'completed','checkout',NULL,NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:8531:16:5e229af5-6b2e',NULL,1798475736453,'completed','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL);
-INSERT INTO holdfast_saga VALUES(243250429968952,1798475736147,NULL,NULL,315360000000,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,1798562136408,1,'host:8531:16:5e229af5-6b2e',NULL,NULL,'running',NULL,'sleep "wait"');
-INSERT INTO holdfast_saga VALUES(156189851361997,1798475736147,NULL,NULL,315360000000,0,0,'parent','checkout',NULL,NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:8531:16:5e229af5-6b2e',NULL,NULL,'running',NULL,'saga "parent/child"');
-INSERT INTO holdfast_saga VALUES(210508708122869,1798475736148,NULL,NULL,315360000000,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:8531:16:5e229af5-6b2e',NULL,NULL,'running',NULL,'signal "approved"');
-INSERT INTO holdfast_saga VALUES(140621833113712,1798475736149,NULL,NULL,315360000000,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:8531:16:5e229af5-6b2e',NULL,NULL,'running',NULL,'signal "approved"');
-INSERT INTO holdfast_saga VALUES(85454831522777,1798475736154,NULL,NULL,315360000000,0,0,'asking','checkout',NULL,NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:8531:16:5e229af5-6b2e',NULL,NULL,'running',NULL,'the reply to "cook"');
-INSERT INTO holdfast_saga VALUES(258134595720989,1798475736155,NULL,NULL,315360000000,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:8531:16:5e229af5-6b2e',NULL,NULL,'running',NULL,'the reply to "cook"');
-INSERT INTO holdfast_saga VALUES(167704393704690,1798475736156,NULL,NULL,315360000000,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,1798475736594,2,'host:8531:22:5e229af5-6b2e',1,NULL,'running',NULL,'retry of do "charge"');
-INSERT INTO holdfast_saga VALUES(185509113578075,1798475736156,NULL,NULL,315360000000,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,1798475736594,2,'host:8531:22:5e229af5-6b2e',1,NULL,'compensating',NULL,'retry of compensate "reserve"');
-INSERT INTO holdfast_saga VALUES(223318676079788,1798475736157,NULL,NULL,315360000000,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:8531:16:5e229af5-6b2e',NULL,NULL,'stuck',NULL,'{"group":"ad87ef1434","headline":"compensate of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"compensate of step \"reserve\"","position":"0","phase":"compensate"}');
-INSERT INTO holdfast_saga VALUES(141152071279688,1798475736157,NULL,NULL,315360000000,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,0,0,0,0,0,0,NULL,NULL,NULL,1798562136157,0,NULL,NULL,NULL,'running',NULL,NULL);
-INSERT INTO holdfast_saga VALUES(3126971172322,1798475736158,NULL,NULL,2592000000,0,0,'e70ff822-3215-4501-af42-6fd303694094','index',NULL,NULL,'','page',NULL,'hBSe1SrjMv-5LVbU','"last"',NULL,NULL,0,0,0,0,0,0,NULL,NULL,NULL,1798562136159,0,NULL,NULL,NULL,'running',NULL,NULL);
-INSERT INTO holdfast_saga VALUES(172557142042357,1798475736440,NULL,156189851361997,315360000000,0,0,'parent/child','child','parent',NULL,NULL,NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,1798562136449,1,'host:8531:16:5e229af5-6b2e',NULL,NULL,'running',NULL,'sleep "wait"');
-INSERT INTO holdfast_saga VALUES(228146019639631,1798475736647,NULL,NULL,315360000000,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,1798475736647,1,'host:8531:22:5e229af5-6b2e',1,NULL,'running',NULL,NULL);
-INSERT INTO holdfast_saga VALUES(51232875789203,1798475736675,NULL,NULL,315360000000,0,0,'new','checkout',NULL,NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,1798475736675,1,'host:8531:22:5e229af5-6b2e',1,NULL,'running',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(161999063168249,1798476480081,NULL,NULL,315360000000,0,0,'completed','checkout',NULL,NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:22510:16:782ac782-11b5',NULL,1798476480749,'completed','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL);
+INSERT INTO holdfast_saga VALUES(87414008571826,1798476480083,NULL,NULL,315360000000,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,1798562880619,1,'host:22510:16:782ac782-11b5',NULL,NULL,'running',NULL,'sleep "wait"');
+INSERT INTO holdfast_saga VALUES(221812391044880,1798476480083,NULL,NULL,315360000000,0,0,'parent','checkout',NULL,NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:22510:16:782ac782-11b5',NULL,NULL,'running',NULL,'saga "parent/child"');
+INSERT INTO holdfast_saga VALUES(193851986206702,1798476480083,NULL,NULL,315360000000,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:22510:16:782ac782-11b5',NULL,NULL,'running',NULL,'signal "approved"');
+INSERT INTO holdfast_saga VALUES(185325962104636,1798476480084,NULL,NULL,315360000000,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:22510:16:782ac782-11b5',NULL,NULL,'running',NULL,'signal "approved"');
+INSERT INTO holdfast_saga VALUES(108835000878242,1798476480092,NULL,NULL,315360000000,0,0,'asking','checkout',NULL,NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:22510:16:782ac782-11b5',NULL,NULL,'running',NULL,'the reply to "cook"');
+INSERT INTO holdfast_saga VALUES(130801180875290,1798476480094,NULL,NULL,315360000000,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:22510:16:782ac782-11b5',NULL,NULL,'running',NULL,'the reply to "cook"');
+INSERT INTO holdfast_saga VALUES(42520902206651,1798476480095,NULL,NULL,315360000000,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,1798476481041,2,'host:22510:22:782ac782-11b5',1,NULL,'running',NULL,'retry of do "charge"');
+INSERT INTO holdfast_saga VALUES(85758782496654,1798476480095,NULL,NULL,315360000000,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,1798476481041,2,'host:22510:22:782ac782-11b5',1,NULL,'compensating',NULL,'retry of compensate "reserve"');
+INSERT INTO holdfast_saga VALUES(236034954811163,1798476480096,NULL,NULL,315360000000,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:22510:16:782ac782-11b5',NULL,NULL,'stuck',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}');
+INSERT INTO holdfast_saga VALUES(45202708905264,1798476480096,NULL,NULL,315360000000,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,0,0,0,0,0,0,NULL,NULL,NULL,1798562880096,0,NULL,NULL,NULL,'running',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(137983092874026,1798476480111,NULL,NULL,2592000000,0,0,'6e6b71e6-c725-4809-892f-0be479f1375e','index',NULL,NULL,'','page',NULL,'hBSe1SrjMv-5LVbU','"last"',NULL,NULL,0,0,0,0,0,0,NULL,NULL,NULL,1798562880112,0,NULL,NULL,NULL,'running',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(193951209768920,1798476480706,NULL,221812391044880,315360000000,0,0,'parent/child','child','parent',NULL,NULL,NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,1798562880738,1,'host:22510:16:782ac782-11b5',NULL,NULL,'running',NULL,'sleep "wait"');
+INSERT INTO holdfast_saga VALUES(274406145470362,1798476481150,NULL,NULL,315360000000,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,1798476481150,1,'host:22510:22:782ac782-11b5',1,NULL,'running',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(77828240106788,1798476481215,NULL,NULL,315360000000,0,0,'new','checkout',NULL,NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,1798476481215,1,'host:22510:22:782ac782-11b5',1,NULL,'running',NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_call" (
   incarnation integer not null,
   began_at_ms integer not null,
@@ -289,41 +291,42 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_call" (
   outcome text,
   result text,
   error text,
+  failure text,
   due_at_ms integer,
   settled_at_ms integer,
   finished_at_ms integer,
   primary key (incarnation, position)
 ) without rowid;
-INSERT INTO holdfast_saga_call VALUES(85454831522777,1798475736336,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,1798475736350,NULL);
-INSERT INTO holdfast_saga_call VALUES(85454831522777,1798475736358,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,1798475736402,NULL);
-INSERT INTO holdfast_saga_call VALUES(85454831522777,1798475736409,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(106363011484510,1798475736336,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,1798475736337,NULL);
-INSERT INTO holdfast_saga_call VALUES(106363011484510,1798475736358,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,1798475736402,NULL);
-INSERT INTO holdfast_saga_call VALUES(106363011484510,1798475736409,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,1798475736441,NULL);
-INSERT INTO holdfast_saga_call VALUES(140621833113712,1798475736336,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,1798475736349,NULL);
-INSERT INTO holdfast_saga_call VALUES(140621833113712,1798475736358,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,1798475736402,NULL);
-INSERT INTO holdfast_saga_call VALUES(156189851361997,1798475736336,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,1798475736342,NULL);
-INSERT INTO holdfast_saga_call VALUES(156189851361997,1798475736358,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,1798475736402,NULL);
-INSERT INTO holdfast_saga_call VALUES(156189851361997,1798475736409,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(167704393704690,1798475736336,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,1798475736354,NULL);
-INSERT INTO holdfast_saga_call VALUES(167704393704690,1798475736358,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',1798544491987,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(172557142042357,1798475736449,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,1798562136449,1798475736449,NULL);
-INSERT INTO holdfast_saga_call VALUES(185509113578075,1798475736409,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,1798475736409,NULL);
-INSERT INTO holdfast_saga_call VALUES(185509113578075,1798475736336,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',1798524154913,1798475736355,NULL);
-INSERT INTO holdfast_saga_call VALUES(185509113578075,1798475736358,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,1798475736402,NULL);
-INSERT INTO holdfast_saga_call VALUES(210508708122869,1798475736336,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,1798475736348,NULL);
-INSERT INTO holdfast_saga_call VALUES(210508708122869,1798475736358,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,1798475736402,NULL);
-INSERT INTO holdfast_saga_call VALUES(223318676079788,1798475736409,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,1798475736409,NULL);
-INSERT INTO holdfast_saga_call VALUES(223318676079788,1798475736336,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,1798475736356,NULL);
-INSERT INTO holdfast_saga_call VALUES(223318676079788,1798475736358,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,1798475736402,NULL);
-INSERT INTO holdfast_saga_call VALUES(228146019639631,1798475736652,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,1798475736657,NULL);
-INSERT INTO holdfast_saga_call VALUES(228146019639631,1798475736659,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(243250429968952,1798475736336,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,1798475736339,NULL);
-INSERT INTO holdfast_saga_call VALUES(243250429968952,1798475736358,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,1798475736402,NULL);
-INSERT INTO holdfast_saga_call VALUES(243250429968952,1798475736408,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,1798562136408,1798475736408,NULL);
-INSERT INTO holdfast_saga_call VALUES(258134595720989,1798475736336,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,1798475736351,NULL);
-INSERT INTO holdfast_saga_call VALUES(258134595720989,1798475736358,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,1798475736402,NULL);
-INSERT INTO holdfast_saga_call VALUES(258134595720989,1798475736409,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(42520902206651,1798476480429,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798476480461,NULL);
+INSERT INTO holdfast_saga_call VALUES(42520902206651,1798476480473,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798476480617}',1798549400745,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(85758782496654,1798476480627,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798476480627,NULL);
+INSERT INTO holdfast_saga_call VALUES(85758782496654,1798476480429,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798476480729}',1798559234076,1798476480462,NULL);
+INSERT INTO holdfast_saga_call VALUES(85758782496654,1798476480473,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798476480618,NULL);
+INSERT INTO holdfast_saga_call VALUES(87414008571826,1798476480429,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798476480432,NULL);
+INSERT INTO holdfast_saga_call VALUES(87414008571826,1798476480473,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798476480618,NULL);
+INSERT INTO holdfast_saga_call VALUES(87414008571826,1798476480619,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798562880619,1798476480619,NULL);
+INSERT INTO holdfast_saga_call VALUES(108835000878242,1798476480429,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798476480460,NULL);
+INSERT INTO holdfast_saga_call VALUES(108835000878242,1798476480473,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798476480618,NULL);
+INSERT INTO holdfast_saga_call VALUES(108835000878242,1798476480627,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(130801180875290,1798476480429,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798476480461,NULL);
+INSERT INTO holdfast_saga_call VALUES(130801180875290,1798476480473,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798476480618,NULL);
+INSERT INTO holdfast_saga_call VALUES(130801180875290,1798476480627,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(161999063168249,1798476480429,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798476480430,NULL);
+INSERT INTO holdfast_saga_call VALUES(161999063168249,1798476480473,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798476480618,NULL);
+INSERT INTO holdfast_saga_call VALUES(161999063168249,1798476480627,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,1798476480723,NULL);
+INSERT INTO holdfast_saga_call VALUES(185325962104636,1798476480429,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798476480459,NULL);
+INSERT INTO holdfast_saga_call VALUES(185325962104636,1798476480473,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798476480618,NULL);
+INSERT INTO holdfast_saga_call VALUES(193851986206702,1798476480429,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798476480458,NULL);
+INSERT INTO holdfast_saga_call VALUES(193851986206702,1798476480473,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798476480618,NULL);
+INSERT INTO holdfast_saga_call VALUES(193951209768920,1798476480738,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798562880738,1798476480738,NULL);
+INSERT INTO holdfast_saga_call VALUES(221812391044880,1798476480429,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798476480447,NULL);
+INSERT INTO holdfast_saga_call VALUES(221812391044880,1798476480473,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798476480618,NULL);
+INSERT INTO holdfast_saga_call VALUES(221812391044880,1798476480627,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(236034954811163,1798476480627,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798476480627,NULL);
+INSERT INTO holdfast_saga_call VALUES(236034954811163,1798476480429,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798476480463,NULL);
+INSERT INTO holdfast_saga_call VALUES(236034954811163,1798476480473,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798476480618,NULL);
+INSERT INTO holdfast_saga_call VALUES(274406145470362,1798476481151,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798476481189,NULL);
+INSERT INTO holdfast_saga_call VALUES(274406145470362,1798476481190,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_signal" (
   number integer primary key,
   saga_id text not null,
@@ -336,19 +339,19 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_signal" (
   refusal text,
   unique (incarnation, name, id)
 );
-INSERT INTO holdfast_saga_signal VALUES(1,'signalled',140621833113712,'checkout','approved','dc1ec507-154c-4d7d-a4dd-24a1410a69cf','null',1798475736676,NULL);
-INSERT INTO holdfast_saga_signal VALUES(2,'cancelled',258134595720989,'checkout','/cancel','52f1e3e0-10a0-49d7-a33f-9a78f9584009',NULL,1798475736681,NULL);
+INSERT INTO holdfast_saga_signal VALUES(1,'signalled',185325962104636,'checkout','approved','74c07873-cd86-4c15-aad5-d9e5538f9fdf','null',1798476481216,NULL);
+INSERT INTO holdfast_saga_signal VALUES(2,'cancelled',130801180875290,'checkout','/cancel','17813d0c-9ed5-4683-8656-09c98734cd8a',NULL,1798476481220,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_schedule" (name text primary key, last_tick_ms integer not null, cron text not null, timezone text not null, saga_name text not null default '', runners text not null default '[]', run_id text, requested_at_ms integer) without rowid;
-INSERT INTO holdfast_saga_schedule VALUES('report',1798475736200,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:8531:22:5e229af5-6b2e","isFunction":true}]',NULL,NULL);
+INSERT INTO holdfast_saga_schedule VALUES('report',1798476480170,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:22510:22:782ac782-11b5","isFunction":true}]',NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_runner" (name text not null, owner text not null, primary key (name, owner)) without rowid;
 INSERT INTO holdfast_saga_runner VALUES('checkout','');
 INSERT INTO holdfast_saga_runner VALUES('child','');
 INSERT INTO holdfast_saga_runner VALUES('index','');
 INSERT INTO holdfast_saga_runner VALUES('report','');
-INSERT INTO holdfast_saga_runner VALUES('checkout','host:8531:22:5e229af5-6b2e');
-INSERT INTO holdfast_saga_runner VALUES('child','host:8531:22:5e229af5-6b2e');
-INSERT INTO holdfast_saga_runner VALUES('index','host:8531:22:5e229af5-6b2e');
-INSERT INTO holdfast_saga_runner VALUES('report','host:8531:22:5e229af5-6b2e');
+INSERT INTO holdfast_saga_runner VALUES('checkout','host:22510:22:782ac782-11b5');
+INSERT INTO holdfast_saga_runner VALUES('child','host:22510:22:782ac782-11b5');
+INSERT INTO holdfast_saga_runner VALUES('index','host:22510:22:782ac782-11b5');
+INSERT INTO holdfast_saga_runner VALUES('report','host:22510:22:782ac782-11b5');
 CREATE TABLE IF NOT EXISTS "holdfast_saga_flow" (flow_key text primary key, window_at_ms integer not null, window_ms integer not null, used integer not null) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_replica_record" (
   collection text not null,
@@ -362,7 +365,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_record" (
   retention_ms integer not null default 0,
   primary key (collection, record_key)
 );
-INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin",1798475736672001]]','[["berlin",1798475736672001,{"at":"01a2bd81e660-0000-berlin","value":"soup"}]]',0,20686664205384,45264702555127,1798475736673,0);
+INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin",1798476481203001]]','[["berlin",1798476481203001,{"at":"01a2bd8d42b4-0000-berlin","value":"soup"}]]',0,20686664205384,19941775544247,1798476481214,0);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_member" (
   replica text primary key,
   is_self integer not null default 0,
@@ -388,7 +391,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_conflict" (
 CREATE TABLE IF NOT EXISTS "holdfast_replica_ack" (change_id text not null, replica text not null, at_ms integer not null, primary key (change_id, replica)) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_audit" (id text primary key, at_ms integer not null, actor text not null, action_name text not null, target text not null, state text not null, totals text not null, results text not null, progress text, selection text, sent text);
 CREATE TABLE IF NOT EXISTS "holdfast_history" (slot integer primary key, minute_no integer not null, handled integer not null, failed integer not null, longest_wait integer not null);
-INSERT INTO holdfast_history VALUES(995,29974595,0,0,0);
+INSERT INTO holdfast_history VALUES(1007,29974607,0,0,0);
 CREATE TABLE IF NOT EXISTS "holdfast_placement" (subject text primary key, value text not null) without rowid;
 CREATE TABLE effect (what text, detail text);
 INSERT INTO effect VALUES('request','');
@@ -404,10 +407,10 @@ INSERT INTO effect VALUES('compensating reserve','');
 INSERT INTO effect VALUES('stuck reserve','');
 INSERT INTO effect VALUES('billing handled','');
 INSERT INTO effect VALUES('completed ship','');
-INSERT INTO effect VALUES('asking cook','["replies","asking~uaheob655","cook"]');
-INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~2ji1e9gd25","cook"]');
+INSERT INTO effect VALUES('asking cook','["replies","asking~12ku3xhig2","cook"]');
+INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~1ad58dwn4q","cook"]');
 INSERT INTO effect VALUES('crashed reserve','');
-INSERT INTO effect VALUES('given','{"key":"460a5c86-5ae9-878a-a2be-def4cb8a60b2","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NDc1NzM2NjcyMDAxXV0","id":"7825488622542424286","token":"1798475736542000"}');
+INSERT INTO effect VALUES('given','{"key":"8e6bb49d-0889-8933-aef7-8fdbe92bc79c","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NDc2NDgxMjAzMDAxXV0","id":"7825488622542424286","token":"1798476480923000"}');
 DELETE FROM sqlite_sequence;
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox',8);
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox_later',1);
@@ -429,6 +432,9 @@ CREATE INDEX "holdfast_inbox_attempt_started" on "holdfast_inbox_attempt" (start
 CREATE INDEX "holdfast_inbox_parked_key_queue" on "holdfast_inbox_parked" (partition_no, scope, topic, key_queue, sequence);
 CREATE INDEX "holdfast_inbox_parked_request" on "holdfast_inbox_parked" (scope) where request is not null;
 CREATE INDEX "holdfast_queue_topic_swept" on "holdfast_queue_topic" (topic) where first_offset > 0;
+CREATE INDEX "holdfast_queue_message_end" on "holdfast_queue_message" (topic, (appended_at_ms + case when (case when json_valid(headers) then headers ->> '$."holdfast-retention"' end) glob '[0-9]*,[0-9]*'
+    then cast(substr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), instr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), ',') + 1) as integer) end)) where appended_at_ms + case when (case when json_valid(headers) then headers ->> '$."holdfast-retention"' end) glob '[0-9]*,[0-9]*'
+    then cast(substr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), instr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), ',') + 1) as integer) end is not null;
 CREATE INDEX "holdfast_two_phase_open" on "holdfast_two_phase" (log, begun_at_ms, id) where finished_at_ms is null;
 CREATE INDEX "holdfast_two_phase_finished" on "holdfast_two_phase" (log, decision, begun_at_ms, id) where finished_at_ms is not null;
 CREATE INDEX "holdfast_two_phase_expiry" on "holdfast_two_phase" ((begun_at_ms + retention_ms)) where decision = 'abort' and finished_at_ms is not null;

@@ -8,6 +8,7 @@ import { printStatus } from '../../src/cli/status/print-status.ts'
 const exactly = (value: number) => ({ value, isCapped: false })
 
 const quiet: Status = {
+  lags: [],
   outboxes: [],
   queueGroups: [],
   retried: [],
@@ -22,6 +23,19 @@ const quiet: Status = {
   sagas: undefined,
 }
 const busy: Status = {
+  lags: [
+    {
+      kind: 'saga',
+      name: 'trip',
+      topic: null,
+      subject: 'saga "trip"',
+      lagMs: 65_000,
+      why: 'It is due',
+      isFailing: false,
+      messages: null,
+      sagaId: 't1',
+    },
+  ],
   outboxes: [
     {
       name: 'default',
@@ -100,6 +114,10 @@ GAVE UP: 2 dead letters of "order.placed", the oldest 90 s old
   too large
   after a fix: holdfast retry --cause 3fa2c19b70
 
+LAG: work of saga "trip" has waited for 65 s
+  It is due
+  details: holdfast sagas show t1
+
 WARNING: 1 message waits; read it
 WARNING: sagas that no worker runs: 2
 WARNING: sagas that are due but not running: 1; check that a worker knows these sagas and has free capacity
@@ -132,11 +150,7 @@ outbox/default  host-1  4 leases  1 to 4  3.0 s`)
   })
 
   it.each([
-    [
-      busy,
-      { maxLagMs: 60_000, maxDead: undefined, maxStuck: 4 },
-      ['outbox "default" lags by 61 s', 'topic "x" lags by 70 s', 'the oldest due saga lags by 65 s'],
-    ],
+    [busy, { maxLagMs: 60_000, maxDead: undefined, maxStuck: 4 }, ['saga "trip" lags by 65 s']],
     [busy, { maxLagMs: 70_000, maxDead: 2, maxStuck: undefined }, []],
     [busy, { maxLagMs: undefined, maxDead: 1, maxStuck: undefined }, ['2 gave up, and the limit is 1']],
     [busy, { maxLagMs: undefined, maxDead: undefined, maxStuck: 3 }, ['sagas: 1 stuck, 3 without a worker']],

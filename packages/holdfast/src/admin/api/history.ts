@@ -42,7 +42,7 @@ export async function recordHistory(store: Store, signal: AbortSignal): Promise<
   const oldest = sql`select min(at_ms) from (
     select (select appended_at_ms from ${table('queue_pending')} where group_id = g.id and partition_no = p.number order by log_offset limit 1) as at_ms
       from (select * from ${table('queue_group')} limit ${SAMPLE}) as g cross join ${partitionNumbers(store)}
-    union all select * from (select published_at_ms from ${table('outbox')} limit ${SAMPLE}) as ready
+    union all select * from (select coalesce(ready_at_ms, published_at_ms) from ${table('outbox')} limit ${SAMPLE}) as ready
     union all select * from (select published_at_ms from ${table('outbox_parked')} limit ${SAMPLE}) as blocked
     union all select * from (select parked_at_ms from ${table('inbox_parked')} limit ${SAMPLE}) as parked) as waiting`
   const earlier = (column: string) =>

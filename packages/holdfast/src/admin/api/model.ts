@@ -21,6 +21,7 @@ import type {
 export type * from './model/actions.ts'
 export type * from './model/content.ts'
 export type * from './model/dead-letters.ts'
+export type { Lag } from './model/lag.ts'
 export type * from './model/lists.ts'
 export type * from './model/locks.ts'
 export type * from './model/messages.ts'

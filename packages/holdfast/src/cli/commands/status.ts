@@ -31,7 +31,7 @@ export const statusCommand: Command = {
     'max-lag': {
       type: 'string',
       value: 'AGE',
-      summary: 'exit with 1 if any work has waited longer than AGE',
+      summary: 'exit with 1 if any work has been ready for longer than AGE without progress',
     },
     'max-stuck': {
       type: 'string',
@@ -80,6 +80,7 @@ export const statusCommand: Command = {
             ...printStatus(found, {
               rates,
               problems,
+              maxLagMs: bounds.maxLagMs,
               shard: shard?.name,
               withLeases: hasFlag(invocation, 'leases'),
             }),
@@ -112,14 +113,7 @@ function readBounds(invocation: Invocation): Bounds {
 /** Returns one message for each `--max-*` limit that is exceeded. */
 export function exceededLimits(found: Status, { maxLagMs, maxDead, maxStuck }: Bounds): string[] {
   const lags = new Map<string, number>()
-  for (const [subject, ageMs] of [
-    ...found.outboxes.map((o) => [`outbox "${o.name}"`, o.oldestAgeMs] as const),
-    ...found.parked.map((p) => [`"${p.source}" in topic "${p.topic}"`, p.oldestAgeMs] as const),
-    ...found.queueGroups.map((g) => [`group "${g.group}" of topic "${g.topic}"`, g.oldestAgeMs] as const),
-    ...found.unattended.map((u) => [u.subject, u.oldestAgeMs ?? 0] as const),
-    ['the oldest due saga', found.sagas?.oldestDueMs ?? 0] as const,
-  ])
-    lags.set(subject, Math.max(ageMs, lags.get(subject) ?? 0))
+  for (const { subject, lagMs } of found.lags) lags.set(subject, Math.max(lagMs, lags.get(subject) ?? 0))
   const { stuck, unheld, overdue } = found.sagas ?? { stuck: 0, unheld: 0, overdue: 0 }
   const dead = found.gaveUp.reduce((sum, { count }) => sum + count.value, 0)
   return [

@@ -1,6 +1,7 @@
 /** The commands that retry, pause and resume work, and that show what the workers do. */
 
-import type { Admin, ConsumerFilter } from '../../admin/api/model.ts'
+import type { ActionReport, ActionRequest, Admin, ConsumerFilter } from '../../admin/api/model.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { printAge } from '../../core/text/print-age.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Invocation, type Report, textValue } from '../command.ts'
@@ -32,11 +33,16 @@ const retryCommand: Command = {
     const filterBy = (field: string) =>
       all ? { all } : { ...(cause !== undefined && { cause }), ...(name !== undefined && { [field]: name }) }
     return withAdmin(invocation, async (admin) => {
-      const letters = await runAs(invocation, admin, {
-        action: 'dead-letters.retry',
-        filter: filterBy('topic'),
-      })
-      const sagas = await runAs(invocation, admin, { action: 'sagas.retry', filter: filterBy('name') })
+      // A name is that of a topic or of a saga, and rarely both.
+      const unknown: ActionReport = { ids: [], skipped: [] }
+      const run = (request: ActionRequest) =>
+        runAs(invocation, admin, request).catch((error) =>
+          isHoldfastError(error, 'NAME_UNKNOWN') ? unknown : Promise.reject(error),
+        )
+      const letters = await run({ action: 'dead-letters.retry', filter: filterBy('topic') })
+      const sagas = await run({ action: 'sagas.retry', filter: filterBy('name') })
+      if (letters === unknown && sagas === unknown)
+        throw new HoldfastError('NAME_UNKNOWN', { kind: 'topic or saga', name: String(name) })
       const counts = { 'dead letter': letters.ids.length, saga: sagas.ids.length }
       const lines = Object.entries(counts).flatMap(([noun, count]) =>
         count === 0 ? [] : describeChange(invocation, 'requested a retry of', count, noun),

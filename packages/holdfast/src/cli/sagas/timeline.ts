@@ -64,12 +64,9 @@ function describeCall(call: TimelineEntry): string {
     case 'failed':
       return `${name} failed, and may have had its effect: ${truncateToLine(error)}`
     case 'failing': {
-      const call =
-        settledAtMs === null
-          ? `${name}: started`
-          : `${name}${value}; ${kind === 'tcc' ? 'its confirm or cancel' : 'its compensation'} fails`
+      const call = settledAtMs === null ? `${name}: started` : `${name}${value}`
       const count = attempts === 0 ? '' : `${plural(attempts, 'failed attempt')}, the last: `
-      return `${call}; ${count}${truncateToLine(error)}`
+      return `${call}; ${count}${truncateToLine(error, 300)}`
     }
   }
   if (kind === 'sleep') return `${name} until ${new Date(dueAtMs ?? 0).toISOString()}`

@@ -1,3 +1,4 @@
+import { isNoteworthy, type Lag } from '../../admin/api/model/lag.ts'
 import type { Status } from '../../admin/api/queries/status.ts'
 import { plural } from '../../core/text/plural.ts'
 import { printAge } from '../../core/text/print-age.ts'
@@ -10,6 +11,8 @@ interface StatusExtras {
   readonly rates?: Rates | undefined
   /** The limits that are exceeded. */
   readonly problems?: readonly string[]
+  /** Also explains the lags above this limit. */
+  readonly maxLagMs?: number | undefined
   readonly withLeases?: boolean
   /** The store of `createShards`, which an advised command needs. */
   readonly shard?: string | undefined
@@ -18,12 +21,16 @@ interface StatusExtras {
 /** Prints what needs an operator first, and the figures after it. */
 export function printStatus(
   status: Status,
-  { rates, problems = [], withLeases, shard }: StatusExtras = {},
+  { rates, problems = [], maxLagMs = Infinity, withLeases, shard }: StatusExtras = {},
 ): string[] {
   const { outboxes, queueGroups, retried, leases, twoPhase, prepared } = status
+  const store = shard === undefined ? '' : ` --shard ${shard}`
+  const lags = status.lags.filter((lag) => isNoteworthy(lag) || lag.lagMs > maxLagMs)
   const sections = [
     problems.map((text) => `PROBLEM: ${text}`),
-    printGaveUp(status.gaveUp, shard === undefined ? '' : ` --shard ${shard}`),
+    problems.length + status.gaveUp.length + lags.length === 0 ? ['OK: nothing gave up'] : [],
+    printGaveUp(status.gaveUp, store),
+    lags.flatMap((lag) => printLag(lag, store)),
     warningsOf(status).map((text) => `WARNING: ${text}`),
     section(
       'outbox: empty',
@@ -74,7 +81,6 @@ export function printStatus(
 const GROUPS_SHOWN = 10
 
 function printGaveUp(groups: Status['gaveUp'], store: string): string[] {
-  if (groups.length === 0) return ['OK: nothing gave up']
   return [
     ...groups
       .slice(0, GROUPS_SHOWN)
@@ -84,6 +90,14 @@ function printGaveUp(groups: Status['gaveUp'], store: string): string[] {
         `  after a fix: holdfast retry${store} --cause ${cause}`,
       ]),
     ...(groups.length > GROUPS_SHOWN ? [`and ${groups.length - GROUPS_SHOWN} more groups; see --json`] : []),
+  ]
+}
+
+function printLag({ subject, lagMs, why, sagaId }: Lag, store: string): string[] {
+  return [
+    `LAG: work of ${subject} has waited for ${printAge(lagMs)}`,
+    `  ${truncateToLine(why, 300)}`,
+    ...(sagaId === null ? [] : [`  details: holdfast sagas show${store} ${sagaId}`]),
   ]
 }
 

@@ -61,6 +61,15 @@ const generalErrors = {
     remedy: 'Restore the former map, and check the address of each store. A key cannot change its store.',
     permanent: true,
   },
+  NAME_UNKNOWN: {
+    outcome: 'not-applied',
+    message: (d: { readonly kind: string; readonly name: string }) =>
+      `nothing was changed: this store knows no ${d.kind} named "${d.name}"`,
+    cause:
+      "An operator's action names a consumer, a saga, a schedule or a topic that this store does not know.",
+    remedy:
+      'Check the spelling and the store. `holdfast workers list` and `holdfast schedules` show the names.',
+  },
   PAYLOAD_INVALID: {
     outcome: 'not-applied',
     message: (d: { readonly subject: string; readonly issues: readonly PayloadIssue[] }) =>
@@ -692,9 +701,10 @@ const sagaErrors = {
   STEP_TIMEOUT: {
     outcome: 'unknown',
     message: (d: { readonly subject: string; readonly timeoutMs: number }) =>
-      `${d.subject} did not finish within ${d.timeoutMs} ms`,
+      `${d.subject} did not finish within ${d.timeoutMs} ms; check the service that it calls, or raise its timeoutMs`,
     cause: 'An attempt took longer than `timeoutMs`.',
-    remedy: 'No action is needed. The runner retries the step.',
+    remedy:
+      'The runner retries the step. If it keeps timing out, check the service that it calls, or raise `timeoutMs`.',
   },
   WAIT_TIMEOUT: {
     outcome: 'not-applied',

@@ -1,9 +1,11 @@
 /** Defines the store's gauges. Their values come from the reads that the studio and the command line use. */
+
 import type { Count } from '../../admin/api/model.ts'
 import { countGroups, type Grouping } from '../../admin/api/paging/groups.ts'
 import type { BoundedReader } from '../../admin/api/paging/reader.ts'
 import { BLOCKED, PARKED, READY } from '../../admin/api/queries/delivery.ts'
 import { FAILURES } from '../../admin/api/queries/gave-up.ts'
+import { readLags } from '../../admin/api/queries/lag.ts'
 import { parseStatus } from '../../admin/api/queries/saga-summaries.ts'
 import { UNFINISHED } from '../../admin/api/queries/sagas.ts'
 import { readSchedules } from '../../admin/api/queries/workers.ts'
@@ -26,6 +28,7 @@ export const GAUGES = {
     name: 'holdfast.store.truncated',
     help: '1 if a query reached maxRows. Its gauges are then lower bounds.',
   },
+  lag: { name: 'holdfast.lag', help: 'Time for which work has been ready without progress.', unit: 's' },
   outboxBacklog: { name: 'holdfast.outbox.backlog', help: 'Messages that the broker does not have yet.' },
   outboxLag: { name: 'holdfast.outbox.lag', help: 'Age of the oldest message of the backlog.', unit: 's' },
   queueBacklog: {
@@ -67,7 +70,7 @@ export interface Amount {
 
 export interface Source {
   readonly name: string
-  readonly count: Gauge
+  readonly count?: Gauge
   readonly age?: Gauge
   /** Counts at most `reader.maxCount` rows per group, and takes no row locks. */
   read(reader: BoundedReader): Promise<{ readonly amounts: readonly Amount[]; readonly hasMore?: boolean }>
@@ -96,6 +99,17 @@ export const SOURCES: readonly Source[] = [
       }
     },
   },
+  {
+    name: 'lag',
+    age: GAUGES.lag,
+    read: async (reader) => ({
+      amounts: (await readLags((work) => work(reader))).map(({ kind, name, topic, lagMs }) => ({
+        labels: { kind, name, topic: topic ?? '' },
+        count: { value: 1, isCapped: false },
+        oldestAgeMs: lagMs,
+      })),
+    }),
+  },
   { ...outbox, name: 'outbox', read: counting(READY, ({ name }) => ({ outbox: name, state: 'ready' })) },
   {
     ...outbox,
@@ -108,7 +122,7 @@ export const SOURCES: readonly Source[] = [
     age: GAUGES.queueLag,
     async read({ store, maxCount }) {
       const groups = await readGroupStats(store, maxCount)
-      const hasMore = groups.reduce((rows, { backlog }) => rows + Math.max(1, backlog), 0) >= maxCount
+      const hasMore = groups.some(({ backlog }) => backlog >= maxCount)
       const amounts = groups.map(({ backlog, oldestAgeMs, ...labels }) => ({
         labels,
         count: { value: backlog, isCapped: false },

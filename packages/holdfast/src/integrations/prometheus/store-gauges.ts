@@ -153,7 +153,7 @@ class StoreGauges {
   }
 
   #add(source: Source, { labels, count, oldestAgeMs }: Amount): void {
-    this.#seriesOf(source.count, labels).value += count.value
+    if (source.count !== undefined) this.#seriesOf(source.count, labels).value += count.value
     if (source.age === undefined) return
     const age = this.#seriesOf(source.age, labels)
     age.value = Math.max(age.value, oldestAgeMs / 1_000)

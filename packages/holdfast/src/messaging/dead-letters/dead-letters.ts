@@ -95,7 +95,7 @@ async function retryLockedDeadLetters(tx: Transaction, deadLetterRows: readonly 
   }
   if (others.length > 0) {
     await tx.execute(
-      sql`update ${tx.store.table('dead_letter')} set retry_requested = 1 where ${idIn(tx.store, others)}`,
+      sql`update ${tx.store.table('dead_letter')} set retry_requested = 1, requested_at_ms = ${tx.store.dialect.nowMs} where ${idIn(tx.store, others)}`,
     )
   }
 }
@@ -118,7 +118,7 @@ async function copyToOutboxes(tx: Transaction, deadLetterRows: readonly Locked[]
     deadLetterRows.map(({ id, source }) => [id, outboxOf(source) as string]),
   )
   await tx.execute(
-    sql`insert into ${store.table('outbox')} (name, published_at_ms, ${columns}) select named.name, coalesce(published_at_ms, ${store.dialect.nowMs}), ${columns} from ${store.table('dead_letter')} as deadLetter join ${named} on named.id = deadLetter.id order by failed_at_ms, deadLetter.id`,
+    sql`insert into ${store.table('outbox')} (name, ready_at_ms, published_at_ms, ${columns}) select named.name, ${store.dialect.nowMs}, coalesce(published_at_ms, ${store.dialect.nowMs}), ${columns} from ${store.table('dead_letter')} as deadLetter join ${named} on named.id = deadLetter.id order by failed_at_ms, deadLetter.id`,
   )
 }
 

@@ -15,6 +15,7 @@ export const deadLetterTables: Ddl = ({ table, index }, { dialect, bigint }) => 
   partition_no integer,
   attempts integer not null,
   retry_requested integer not null default 0,
+  requested_at_ms ${bigint},
   is_overtaken integer not null default 0,
   failed_at_ms ${bigint} not null default ${NOW[dialect]},
   published_at_ms ${bigint},

@@ -82,7 +82,10 @@ export const QUEUE_SETTINGS = {
   sqlite: '',
 }
 
-/** The dialects differ in the primary key; see `outboxTables`. */
+/**
+ * The dialects differ in the primary key; see `outboxTables`. `ready_at_ms` is set after a delay or an operator's
+ * retry, because the time before is no lag.
+ */
 const OUTBOX = {
   postgres: (table: string) => `create table ${table} (
   name text not null,
@@ -90,6 +93,7 @@ const OUTBOX = {
   has_random_id smallint not null default 0,
   sequence bigint not null,
   published_at_ms bigint not null default ${NOW.postgres},
+  ready_at_ms bigint,
 ${MESSAGE},
   primary key (name, partition_no, sequence)
 )${QUEUE_SETTINGS.postgres}`,
@@ -99,6 +103,7 @@ ${MESSAGE},
   partition_no integer not null,
   has_random_id integer not null default 0,
   published_at_ms integer not null default ${NOW.sqlite},
+  ready_at_ms integer,
 ${MESSAGE}
 )`,
 }

@@ -1,5 +1,6 @@
 import { sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
+import { partitionNumbers } from './retention.ts'
 
 /** The backlog of one group in one topic. */
 export interface GroupStats {
@@ -11,8 +12,10 @@ export interface GroupStats {
   readonly oldestAgeMs: number
 }
 
-/** Returns the backlog of each registered group, sorted by topic and group. Reads at most `maxRows` rows. */
+/** Returns the backlog of each registered group, sorted by topic and group. Counts up to `maxRows` per group. */
 export async function readGroupStats(store: Store, maxRows?: number): Promise<GroupStats[]> {
+  const pending = sql`from ${store.table('queue_pending')} where group_id = g.id`
+  const limit = maxRows === undefined ? sql`` : sql`limit ${maxRows}`
   const rows = await store.read<{
     topic: string
     group_name: string
@@ -20,10 +23,11 @@ export async function readGroupStats(store: Store, maxRows?: number): Promise<Gr
     oldest: string | null
     now_ms: string
   }>(
-    sql`select topic, group_name, count(appended_at_ms) as backlog, min(appended_at_ms) as oldest, ${store.dialect.nowMs} as now_ms
-      from (select topic, group_name, appended_at_ms from ${store.table('queue_group')} as g
-        left join ${store.table('queue_pending')} as p on p.group_id = g.id ${maxRows === undefined ? sql`` : sql`limit ${maxRows}`}) as pending
-      group by topic, group_name order by topic, group_name`,
+    sql`select topic, group_name, ${store.dialect.nowMs} as now_ms,
+        (select count(*) from (select 1 ${pending} ${limit}) as counted) as backlog,
+        (select min((select appended_at_ms ${pending} and partition_no = p.number order by log_offset limit 1))
+          from ${partitionNumbers(store)} where p.number < g.partitions) as oldest
+      from ${store.table('queue_group')} as g order by topic, group_name`,
   )
   return rows.map((row) => ({
     topic: row.topic,

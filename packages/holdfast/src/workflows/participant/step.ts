@@ -35,5 +35,12 @@ export function isForward(phase: StepPhase): phase is 'do' | 'try' {
 }
 
 export function describeStepCall({ saga, step, phase }: StepCall): string {
-  return `${phase} of step "${step}" of saga "${saga}"`
+  return `${describePhase(phase, step)} of saga "${saga}"`
+}
+
+const PHASE_NOUNS = { compensate: 'compensation', confirm: 'confirmation', cancel: 'cancellation' }
+
+/** Names a phase for operators, such as `the compensation of step "charge"`. */
+export function describePhase(phase: StepPhase, step: string): string {
+  return isForward(phase) ? `step "${step}"` : `the ${PHASE_NOUNS[phase]} of step "${step}"`
 }

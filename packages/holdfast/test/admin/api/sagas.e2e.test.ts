@@ -41,7 +41,10 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     await expect
       .poll(groups, { timeout: 20_000 })
       .toEqual(['order child 1', 'order retry 2', 'order signal 1', 'order timer 1', 'part signal 1'])
-    const failing = { waitsFor: 'retry', why: 'A call has failed and is retried: the gate is closed' }
+    const failing = {
+      waitsFor: 'retry',
+      why: expect.stringMatching(/^Step ".*" failed: the gate is closed; it is retried$/),
+    }
     expect((await operations.sagas({ filter: { waitsFor: 'retry' } }))?.items).toMatchObject([
       failing,
       failing,

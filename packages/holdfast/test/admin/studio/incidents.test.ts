@@ -1,4 +1,4 @@
-/** Six incidents in Chromium. Each starts on the first page, reads the cause, and ends with the work done. */
+/** Incidents in Chromium. Each starts on the first page, reads the cause, and ends with the work done. */
 import { createServer } from 'node:http'
 import { createStudio } from 'holdfast/admin'
 import { createLocks } from 'holdfast/lock'
@@ -76,6 +76,25 @@ it('a provider is down after the point of no return', async () => {
   await act('Retry all', 'Retry 1 saga')
   await expect.poll(() => order.get('order-1').state()).toBe('completed')
   expect(carrier.received).toEqual(['/ship'])
+})
+
+it('a refund keeps failing, and is solved before its saga is stuck', async () => {
+  const [shop, bank] = [await freshShop('postgres'), await provider()]
+  const order = shop.hf.saga('order', async (s) => {
+    await s.step('charge', () => 'charged', { compensate: () => bank.call('refund') })
+    throw new Error('sold out')
+  })
+  await shop.hf.worker([order]).start()
+  await order.start(shop.hf, undefined, { id: 'order-1' })
+  const { see, follow } = await openStudio(shop)
+  const cause = /The compensation of step "charge" failed: connect ECONNREFUSED/
+  await see(cause)
+  await follow('saga "order"')
+  await see('The saga retries by itself')
+  await see(cause)
+  bank.start()
+  await expect.poll(() => order.get('order-1').state()).toBe('failed')
+  expect(bank.received).toEqual(['/refund'])
 })
 
 it('a column was renamed', async () => {

@@ -21,6 +21,7 @@ import type { ActionBatch, ActionPlan, ActionReport, ActionRequest, ItemResult }
 import { COUNT_MAX, type Context, capped, exactReader, storeIn } from '../paging/reader.ts'
 import { type NewEntry, openEntry, PLAN_MS, recordResults, recordStart, resultOfError } from './audit.ts'
 import type { Item, Targets } from './items.ts'
+import { requireKnownNames } from './known-names.ts'
 import { targetsOf } from './targets.ts'
 
 interface ActionSelection {
@@ -144,6 +145,7 @@ export async function runAction(
 async function select(targets: Targets, store: Store, request: ActionRequest, max: number) {
   const { nowMs: asOfMs } = await exactReader(store)
   const { items, note, refused = [], warnings = [] } = await targets.select({ limit: max + 1 }, asOfMs)
+  if (items.length + refused.length === 0) await requireKnownNames(store, request)
   const isOpen = items.length > max && targets.canContinue === true
   const isCut = items.length + refused.length > max && !isOpen
   return {

@@ -1,4 +1,5 @@
 import type { DeadLetterSummary } from './dead-letters.ts'
+import type { Lag } from './lag.ts'
 import type { Count, Groups } from './lists.ts'
 import type { HeldLockView } from './locks.ts'
 import type { DeliveryOverview, WaitingMessage } from './messages.ts'
@@ -10,6 +11,8 @@ export interface Now extends DeliveryOverview {
   readonly database: DatabaseView
   /** Dead letters, stuck sagas and failed sagas, largest group first. */
   readonly gaveUp: Groups<FailureGroup> | null
+  /** All work that is ready and makes no progress, longest lag first. */
+  readonly lags: readonly Lag[]
   readonly blockers: readonly BlockingSession[]
   readonly paused: readonly WorkerView[]
   /** The counts of the sagas that have not ended. */
@@ -53,7 +56,7 @@ export interface Warning {
     | 'unreadable'
   /** A `note` describes a situation that may be intended. */
   readonly level: 'note' | 'warning'
-  /** The affected component, such as `outbox "default"`. `status --max-lag` uses the same names. */
+  /** The affected component, such as `outbox "default"`. */
   readonly subject: string
   readonly found: string
   readonly advice: string

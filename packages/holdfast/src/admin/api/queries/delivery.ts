@@ -11,7 +11,7 @@ export const READY: ByPartition = {
   columns: ['name', 'partition_no'],
   order: 'sequence',
   isPostgresIndex: true,
-  time: 'published_at_ms',
+  time: 'coalesce(ready_at_ms, published_at_ms)',
 }
 
 export const BLOCKED: ByPartition = {

@@ -7,6 +7,7 @@ import { type BoundedReader, type Context, exactReader, type ReadPart } from '..
 import { listBlockers, readDatabase } from './database.ts'
 import { readOutboxes, readParkedGroups } from './delivery.ts'
 import { readGaveUp } from './gave-up.ts'
+import { readLags } from './lag.ts'
 import { listLocks } from './locks.ts'
 import { countConflictsSince } from './replicas.ts'
 import { groupSagas, UNFINISHED, withoutRunner } from './sagas.ts'
@@ -55,6 +56,7 @@ export async function readNow(context: Context): Promise<Now> {
     blockers: (await read(listBlockers, 'sessions')) ?? [],
     paused: (await read(readWorkers, 'lease'))?.filter(({ pausedBy }) => pausedBy !== null) ?? [],
     sagas: await read((reader) => groupSagas(reader, UNFINISHED), 'saga'),
+    lags: await readLags(read),
     gaveUp: await readGaveUp(read),
     locks: held?.locks?.slice(0, 5) ?? null,
     locksNote: held?.note ?? null,

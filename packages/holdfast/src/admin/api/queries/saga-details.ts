@@ -27,7 +27,10 @@ interface Call
       CallRow,
       'position' | 'stage' | 'kind' | 'step' | 'outcome' | 'result' | 'error' | 'attempts' | 'caller'
     >,
-    Record<'due_at_ms' | 'began_at_ms' | 'settled_at_ms' | 'finished_at_ms', unknown> {}
+    Record<'due_at_ms' | 'began_at_ms' | 'settled_at_ms' | 'finished_at_ms', unknown> {
+  /** The latest failure, while the call is retried. */
+  readonly failure: string | null
+}
 
 export async function readSagaDetails(reader: BoundedReader, id: string): Promise<SagaDetailsView | null> {
   const [summary] = await summarizeSagas(reader, [id])
@@ -44,7 +47,11 @@ export async function readSagaDetails(reader: BoundedReader, id: string): Promis
   )
   const waits = summary.state === 'running' ? (row.reason ?? '') : ''
   const awaitedSignals = [...waits.matchAll(/signal "(.*?)"(?:, |$)/g)].map(([, name = '']) => name)
-  const error = row.reason?.startsWith('{') ? row.reason : calls.find(({ attempts }) => attempts > 0)?.error
+  const retried =
+    summary.endedAtMs === null && summary.state !== 'stuck'
+      ? calls.find(({ failure }) => failure !== null)
+      : undefined
+  const error = retried?.failure ?? (row.reason?.startsWith('{') ? row.reason : undefined)
   const [tree] =
     summary.cause !== null ? await readTrees({ store: reader.store, query: reader.store.read }, [id]) : []
   const isRefused = tree !== undefined && refusalToRetry(tree) !== undefined
@@ -76,7 +83,9 @@ export async function readSagaDetails(reader: BoundedReader, id: string): Promis
           kind: call.kind,
           status: isStuck ? 'failing' : callStatus(call, summary.endedAtMs ?? reader.nowMs),
           attempts: Number(call.attempts),
-          error: reasonOf(isStuck ? row.reason : cause?.error ? JSON.stringify(cause.error) : call.error),
+          error: reasonOf(
+            isStuck ? row.reason : cause?.error ? JSON.stringify(cause.error) : (call.failure ?? call.error),
+          ),
           beganAtMs: Number(call.began_at_ms),
           settledAtMs: numberOrNull(call.settled_at_ms),
           finishedAtMs: numberOrNull(call.finished_at_ms),
@@ -151,7 +160,7 @@ function readLastCalls(reader: BoundedReader, { incarnation }: DetailsRow): Prom
   const { store } = reader
   return store.read(
     sql`select position, stage, kind, step, outcome, ${limited('result', limitOf(reader, RESULT_BYTES_MAX))}, error, attempts, caller,
-        due_at_ms, began_at_ms, settled_at_ms, finished_at_ms
+        case when attempts > 0 then failure end as failure, due_at_ms, began_at_ms, settled_at_ms, finished_at_ms
       from ${store.table('saga_call')} where incarnation = ${incarnation} and kind <> 'order' order by begin_order desc limit ${limitOf(reader, CALLS_MAX) + 1}`,
   )
 }

@@ -4,11 +4,12 @@ import { type GroupStats, readGroupStats } from '../../../messaging/queue/stats.
 import { type LeaseInfo, listLeases } from '../../../primitives/lease/list.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
-import type { BlockingSession, FailureGroup, OutboxView, ParkedView, WorkerView } from '../model.ts'
+import type { BlockingSession, FailureGroup, Lag, OutboxView, ParkedView, WorkerView } from '../model.ts'
 import { exactReader } from '../paging/reader.ts'
 import { listBlockers } from './database.ts'
 import { readOutboxes, readParkedGroups } from './delivery.ts'
 import { groupFailures } from './gave-up.ts'
+import { readLags } from './lag.ts'
 import { readInFlight, type SagasInFlight } from './sagas-in-flight.ts'
 import { type PreparedStatus, readPrepared, readTwoPhase, type TwoPhaseStatus } from './two-phase.ts'
 import { readUnattended, type Unattended } from './unattended.ts'
@@ -23,6 +24,7 @@ interface RetriedGroup {
 }
 
 export interface Status {
+  readonly lags: readonly Lag[]
   readonly outboxes: readonly OutboxView[]
   readonly queueGroups: readonly GroupStats[]
   readonly retried: readonly RetriedGroup[]
@@ -56,6 +58,7 @@ export async function readStatus(store: Store): Promise<Status> {
   }
   const reader = await exactReader(store)
   const status: Status = {
+    lags: await readLags((work) => part(() => work(reader))),
     outboxes: await part(() => readOutboxes(reader)),
     queueGroups: await part(() => readGroupStats(store)),
     retried: await part(() => readRetried(store)),

@@ -1,10 +1,10 @@
-import type { Count, FailureGroup, MessageState, Now, SagaWait } from '../../api/model.ts'
+import type { Count, FailureGroup, Now, SagaWait } from '../../api/model.ts'
 import { sum } from './format.ts'
 
 export type Figures = ReturnType<typeof statsOf>
 
 /** Computes the numbers for the overview. A number is null if its tables are missing or cannot be read. */
-export function statsOf({ sagas, outboxes, queueGroups, parked, gaveUp, twoPhase, conflicts }: Now) {
+export function statsOf({ lags, sagas, outboxes, queueGroups, parked, gaveUp, twoPhase, conflicts }: Now) {
   const exactly = (value: number): Count => ({ value, isCapped: false })
   const waitingFor = (wait: SagaWait) =>
     sagas && sum(sagas.groups.filter(({ waitsFor }) => waitsFor === wait).map(({ count }) => count))
@@ -12,11 +12,8 @@ export function statsOf({ sagas, outboxes, queueGroups, parked, gaveUp, twoPhase
     const total = gaveUp && sum(gaveUp.groups.filter(({ kind }) => kind === wanted).map(({ count }) => count))
     return total && { value: total.value, isCapped: total.isCapped || (gaveUp.hasMore && total.value > 0) }
   }
-  const ages = [...(outboxes ?? []), ...(queueGroups ?? []), ...(parked ?? [])].map(
-    ({ oldestAgeMs }) => oldestAgeMs,
-  )
   return {
-    lagMs: (outboxes ?? queueGroups ?? parked) && exactly(Math.max(0, ...ages)),
+    lagMs: (outboxes ?? queueGroups ?? parked) && exactly(lags[0]?.lagMs ?? 0),
     deadLetters: thatGaveUp('dead-letters'),
     sagas: thatGaveUp('sagas'),
     retrying: waitingFor('retry'),
@@ -28,17 +25,4 @@ export function statsOf({ sagas, outboxes, queueGroups, parked, gaveUp, twoPhase
     },
     conflicts,
   }
-}
-
-/** Returns the list that holds the oldest waiting message. */
-export function laggingState({ outboxes, queueGroups, parked }: Now): MessageState {
-  const oldest = (views: readonly { oldestAgeMs: number }[] | null) =>
-    Math.max(0, ...(views ?? []).map(({ oldestAgeMs }) => oldestAgeMs))
-  const inOutbox = outboxes?.some(({ blocked }) => blocked.value > 0) ? 'blocked' : 'ready'
-  const ages = [
-    [inOutbox, oldest(outboxes)],
-    ['queued', oldest(queueGroups)],
-    ['parked', oldest(parked)],
-  ] as const
-  return ages.reduce((a, b) => (b[1] > a[1] ? b : a))[0]
 }

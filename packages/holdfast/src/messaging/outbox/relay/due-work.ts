@@ -200,7 +200,7 @@ export function moveDue(store: Store, at: PartitionName, floorMs = 0): Promise<s
     const rows = sql`from ${later} where ${dialect.isOneOf(sql`id`, 'bigint', ids)}`
     await tx.execute(
       replanned(
-        sql`insert into ${store.table('outbox')} (${MOVED_COLUMNS}) select ${MOVED_COLUMNS} ${rows} order by due_at_ms, id`,
+        sql`insert into ${store.table('outbox')} (${MOVED_COLUMNS}, ready_at_ms) select ${MOVED_COLUMNS}, due_at_ms ${rows} order by due_at_ms, id`,
       ),
     )
     await failpoint('outbox.relay.moving')

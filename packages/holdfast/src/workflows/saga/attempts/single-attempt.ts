@@ -3,6 +3,7 @@ import { createHash } from 'node:crypto'
 import { channels } from '../../../core/diagnostics/channels.ts'
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
+import { describePhase } from '../../participant/step.ts'
 import { isNotApplied } from './retry-policy.ts'
 
 export interface AttemptContext {
@@ -94,7 +95,7 @@ export async function attemptOnce<T>(
   signal.addEventListener('abort', onAbort, { once: true })
   const timer = setTimeout(
     () =>
-      stop(new HoldfastError('STEP_TIMEOUT', { subject: `${phase} of step "${identity.step}"`, timeoutMs })),
+      stop(new HoldfastError('STEP_TIMEOUT', { subject: describePhase(phase, identity.step), timeoutMs })),
     timeoutMs,
   )
   try {

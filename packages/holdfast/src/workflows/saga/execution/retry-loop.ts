@@ -1,10 +1,11 @@
-import { errorJson } from '../../../core/error-record.ts'
+import { errorJson, recordError } from '../../../core/error-record.ts'
 import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
 import { CLOCK_TOLERANCE_MS } from '../../../core/time/clock-tolerance.ts'
 import type { Evidence } from '../../../primitives/callback/blame.ts'
 import { runApplicationCode, type Supervisor } from '../../../primitives/callback/run-application-code.ts'
 import { isPlausibleEpoch } from '../../../primitives/lease/raise-epoch.ts'
 import type { Store } from '../../../store/store.ts'
+import { describePhase } from '../../participant/step.ts'
 import {
   isFinal,
   isNotApplied,
@@ -93,9 +94,16 @@ export async function attemptWithRetries<T>(
       attempts: attempt,
       failures,
       dueAtMs: Math.ceil(env.nowMs() + waitTimeoutMs(attempt, error, policy, env.store.clock)),
+      failure: describeFailure(row, phase, error, env.nowMs()),
       ...rules.failureColumns(row, error, unknown),
     })
   }
+}
+
+/** Returns an `ErrorRecord` with the phase, and with the time of the first of the failures in a row. */
+function describeFailure(row: CallRow, phase: AttemptPhase, error: unknown, nowMs: number): string {
+  const sinceMs = row.attempts > 0 && row.failure ? JSON.parse(row.failure).sinceMs : Math.floor(nowMs)
+  return JSON.stringify({ ...recordError(error, describePhase(phase, row.step)), phase, sinceMs })
 }
 
 /** Makes one attempt. Returns undefined if the run or the call was stopped while it waited for a connection. */
@@ -198,11 +206,8 @@ function compensationRules(run: SagaRun, { step }: CallRow, phase: AttemptPhase)
         error,
       })
     },
-    failureColumns: (row, error) => ({
-      // Keep the call's original error if its compensation fails. Every replay must throw the same error.
-      error: row.outcome === 'failed' ? row.error : errorJson(error),
-      outcome: row.outcome,
-    }),
+    // Keep the call's original error if its compensation fails. Every replay must throw the same error.
+    failureColumns: ({ error, outcome }) => ({ error, outcome }),
   }
 }
 

@@ -5,7 +5,7 @@ import { columns, columnsOf } from './columns.ts'
 import { type CallRow, STAGE } from './rows.ts'
 
 export const CALL = columns(
-  'incarnation position begin_order delivery_order stage kind step input_hash ids_drawn outcome result error attempts failures due_at_ms began_at_ms settled_at_ms finished_at_ms caller made_after',
+  'incarnation position begin_order delivery_order stage kind step input_hash ids_drawn outcome result error failure attempts failures due_at_ms began_at_ms settled_at_ms finished_at_ms caller made_after',
 )
 
 export function callValues(incarnation: number, row: CallRow): SqlValue[] {
@@ -22,6 +22,7 @@ export function callValues(incarnation: number, row: CallRow): SqlValue[] {
     row.outcome,
     row.result,
     row.error,
+    row.attempts > 0 ? (row.failure ?? null) : null,
     row.attempts,
     row.failures,
     row.dueAtMs,
@@ -46,7 +47,7 @@ export function upsertCallsFrom(store: Store, from: Sql): Sql {
   return sql`${insertCallsFrom(store, from)}
     on conflict (incarnation, position) do update set stage = excluded.stage, outcome = excluded.outcome,
     result = excluded.result, error = excluded.error, attempts = excluded.attempts, failures = excluded.failures, due_at_ms = excluded.due_at_ms,
-    input_hash = excluded.input_hash, settled_at_ms = excluded.settled_at_ms, finished_at_ms = excluded.finished_at_ms,
+    failure = excluded.failure, input_hash = excluded.input_hash, settled_at_ms = excluded.settled_at_ms, finished_at_ms = excluded.finished_at_ms,
     begin_order = excluded.begin_order, made_after = excluded.made_after, caller = excluded.caller,
     delivery_order = ${store.dialect.greatest}(current.delivery_order, excluded.delivery_order)
     where (current.stage, current.attempts, current.delivery_order) < (excluded.stage, excluded.attempts, excluded.delivery_order)`
@@ -100,6 +101,7 @@ interface StoredCall {
   readonly outcome: CallRow['outcome']
   readonly result: string | null
   readonly error: string | null
+  readonly failure: string | null
   readonly attempts: unknown
   readonly failures: unknown
   readonly due_at_ms: unknown
@@ -139,6 +141,7 @@ export async function readCalls(
       outcome: row.outcome,
       result: row.result,
       error: row.error,
+      ...(row.failure !== null && { failure: row.failure }),
       attempts: Number(row.attempts),
       failures: Number(row.failures),
       dueAtMs: numberOrNull(row.due_at_ms),

@@ -32,6 +32,7 @@ create table "holdfast_outbox" (
   has_random_id smallint not null default 0,
   sequence bigint not null,
   published_at_ms bigint not null default (extract(epoch from clock_timestamp()) * 1000)::bigint,
+  ready_at_ms bigint,
   message_id text not null,
   topic text not null,
   message_key text,
@@ -109,6 +110,7 @@ create table "holdfast_dead_letter" (
   partition_no integer,
   attempts integer not null,
   retry_requested integer not null default 0,
+  requested_at_ms bigint,
   is_overtaken integer not null default 0,
   failed_at_ms bigint not null default (extract(epoch from clock_timestamp()) * 1000)::bigint,
   published_at_ms bigint,
@@ -137,8 +139,9 @@ create table "holdfast_queue_head" (id integer primary key, next_offset bigint n
 create table "holdfast_queue_topic" (topic text primary key, removed bigint not null, first_offset bigint not null default 0);
 create index "holdfast_queue_topic_swept" on "holdfast_queue_topic" (topic) where first_offset > 0;
 create table "holdfast_queue_group" (id bigint primary key, topic text not null, group_name text not null, partitions integer not null, unique (topic, group_name));
-create table "holdfast_consumer" (topic text not null, name text not null, group_name text not null, renames integer not null default 0, removed_at_offset bigint, primary key (topic, name));
+create table "holdfast_consumer" (topic text not null, name text not null, group_name text not null, renames integer not null default 0, deployed_at_ms bigint, removed_at_offset bigint, primary key (topic, name));
 create table "holdfast_queue_message" (log_offset bigint not null, published_at_ms bigint not null, appended_at_ms bigint not null, partition_no smallint not null, has_random_id smallint not null default 0, topic text not null, message_id text not null, message_key text, payload text not null, headers text, primary key (topic, log_offset));
+create index "holdfast_queue_message_end" on "holdfast_queue_message" (topic, (appended_at_ms + substring(headers from '[{,] *"holdfast-retention": *"[0-9]+,([0-9]{1,18})"')::bigint)) where appended_at_ms + substring(headers from '[{,] *"holdfast-retention": *"[0-9]+,([0-9]{1,18})"')::bigint is not null;
 create table "holdfast_queue_pending" (group_id bigint not null, log_offset bigint not null, appended_at_ms bigint not null, partition_no integer not null, primary key (group_id, partition_no, log_offset)) with (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 2000, autovacuum_vacuum_cost_delay = 0, autovacuum_analyze_scale_factor = 0, autovacuum_analyze_threshold = 20000);
 create table "holdfast_outbox_floor" (name text not null, version bigint not null, era text not null, floors bigint[] not null, settled bigint not null, drawn bigint not null, writers text[] not null, primary key (name, version));
 create function "holdfast_outbox_drawn"() returns bigint language plpgsql security definer as $holdfast$
@@ -381,6 +384,7 @@ create table "holdfast_saga_call" (
   outcome text,
   result text,
   error text,
+  failure text,
   due_at_ms bigint,
   settled_at_ms bigint,
   finished_at_ms bigint,

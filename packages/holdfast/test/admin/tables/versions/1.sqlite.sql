@@ -20,6 +20,7 @@ create table if not exists "holdfast_outbox" (
   partition_no integer not null,
   has_random_id integer not null default 0,
   published_at_ms integer not null default (cast((julianday('now') - 2440587.5) * 86400000.0 as integer)),
+  ready_at_ms integer,
   message_id text not null,
   topic text not null,
   message_key text,
@@ -80,6 +81,7 @@ create table if not exists "holdfast_dead_letter" (
   partition_no integer,
   attempts integer not null,
   retry_requested integer not null default 0,
+  requested_at_ms integer,
   is_overtaken integer not null default 0,
   failed_at_ms integer not null default (cast((julianday('now') - 2440587.5) * 86400000.0 as integer)),
   published_at_ms integer,
@@ -125,9 +127,13 @@ create index if not exists "holdfast_queue_topic_swept" on "holdfast_queue_topic
 --> statement-breakpoint
 create table if not exists "holdfast_queue_group" (id integer primary key, topic text not null, group_name text not null, partitions integer not null, unique (topic, group_name));
 --> statement-breakpoint
-create table if not exists "holdfast_consumer" (topic text not null, name text not null, group_name text not null, renames integer not null default 0, removed_at_offset integer, primary key (topic, name));
+create table if not exists "holdfast_consumer" (topic text not null, name text not null, group_name text not null, renames integer not null default 0, deployed_at_ms integer, removed_at_offset integer, primary key (topic, name));
 --> statement-breakpoint
 create table if not exists "holdfast_queue_message" (log_offset integer not null, published_at_ms integer not null, appended_at_ms integer not null, partition_no smallint not null, has_random_id smallint not null default 0, topic text not null, message_id text not null, message_key text, payload text not null, headers text, primary key (topic, log_offset)) without rowid;
+--> statement-breakpoint
+create index if not exists "holdfast_queue_message_end" on "holdfast_queue_message" (topic, (appended_at_ms + case when (case when json_valid(headers) then headers ->> '$."holdfast-retention"' end) glob '[0-9]*,[0-9]*'
+    then cast(substr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), instr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), ',') + 1) as integer) end)) where appended_at_ms + case when (case when json_valid(headers) then headers ->> '$."holdfast-retention"' end) glob '[0-9]*,[0-9]*'
+    then cast(substr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), instr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), ',') + 1) as integer) end is not null;
 --> statement-breakpoint
 create table if not exists "holdfast_queue_pending" (group_id integer not null, log_offset integer not null, appended_at_ms integer not null, partition_no integer not null, primary key (group_id, partition_no, log_offset)) without rowid;
 --> statement-breakpoint
@@ -249,6 +255,7 @@ create table if not exists "holdfast_saga_call" (
   outcome text,
   result text,
   error text,
+  failure text,
   due_at_ms integer,
   settled_at_ms integer,
   finished_at_ms integer,

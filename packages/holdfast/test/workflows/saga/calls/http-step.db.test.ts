@@ -259,7 +259,7 @@ describe('an HTTP step that gets no response', () => {
     await using _runner = await startRunner(store, [job])
     await expect(job.run(store, 'down', { id: 'down' })).rejects.toMatchObject({
       code: 'SAGA_STUCK',
-      message: expect.stringMatching(/compensate of step "second" failed: TypeError: terminated/),
+      message: expect.stringMatching(/compensation of step "second" failed: TypeError: terminated/),
     })
   })
 })

@@ -407,7 +407,7 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
     const handle = await bad.start(store, undefined, { id: 's' })
     await expect(handle.result()).rejects.toMatchObject({
       code: 'SAGA_STUCK',
-      message: expect.stringContaining('compensate of step "a" failed: the bank is closed'),
+      message: expect.stringContaining('compensation of step "a" failed: the bank is closed'),
     })
     expect(await handle.state()).toBe('stuck')
   })

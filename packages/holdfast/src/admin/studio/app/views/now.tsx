@@ -1,10 +1,12 @@
+import { isNoteworthy, type Lag, USUAL_LAG_MS } from '../../../api/model/lag.ts'
 import type { BlockingSession, Now, Warning } from '../../../api/model.ts'
 import { ActionButton } from '../actions/actions.tsx'
-import { type Figures, laggingState, statsOf } from '../figures.ts'
+import { type Figures, statsOf } from '../figures.ts'
 import { amount, capitalized, duration, formatCounted } from '../format.ts'
 import { Heading, Panel, type Tone } from '../parts/basics.tsx'
 import { Plot } from '../parts/plot.tsx'
 import { Loaded } from '../parts/states.tsx'
+import { Table } from '../parts/table.tsx'
 import { href } from '../route.ts'
 import { type Read, useRead } from '../use-read.ts'
 import { FailureGroups } from './gave-up.tsx'
@@ -23,9 +25,9 @@ const TILES: readonly {
   {
     figure: 'lagMs',
     title: 'Lag',
-    meaning: 'Age of the oldest waiting message',
+    meaning: 'Longest wait of work that is ready',
     tone: 'warn',
-    maxUsual: 30_000,
+    maxUsual: USUAL_LAG_MS,
   },
   {
     figure: 'deadLetters',
@@ -87,6 +89,7 @@ export function Overview({ read }: { read: Read<Now> }) {
             {now.warnings.map((warning) => (
               <Notice key={warning.kind + warning.subject} warning={warning} />
             ))}
+            <Lags lags={now.lags.filter(isNoteworthy)} />
             {now.gaveUp && (
               <Panel title="Gave up" hint="Dead letters, stuck sagas and failed jobs">
                 <FailureGroups {...now.gaveUp} />
@@ -111,6 +114,31 @@ export function Overview({ read }: { read: Read<Now> }) {
       </Loaded>
     </>
   )
+}
+
+function Lags({ lags }: { lags: readonly Lag[] }) {
+  if (lags.length === 0) return null
+  return (
+    <Panel title="Without progress" hint="Work that is ready, and waits or keeps failing">
+      <Table
+        rows={lags}
+        idOf={({ subject, messages, sagaId }) => `${subject} ${messages} ${sagaId}`}
+        hrefOf={hrefOfLag}
+        empty="No lag"
+        columns={[
+          { title: 'Work', kind: 'id', cell: ({ subject }) => subject },
+          { title: 'Cause', kind: 'text', cell: ({ why }) => why },
+          { title: 'Lag', kind: 'number', cell: ({ lagMs }) => duration(lagMs) },
+        ]}
+      />
+    </Panel>
+  )
+}
+
+function hrefOfLag({ kind, messages, sagaId }: Lag): string {
+  if (sagaId !== null) return href('sagas', { id: sagaId })
+  if (messages !== null) return href('outbox', { state: messages })
+  return href(kind === 'two-phase' ? 'two-phase' : 'workers')
 }
 
 /** Shows the first message of each key that a consumer or the broker keeps refusing. */
@@ -170,7 +198,7 @@ function Plots() {
       <div class="plots">
         <Plot title="Handled" history={history} field="handled" tone="busy" format={amount} />
         <Plot title="Failures" history={history} field="failed" tone="bad" format={amount} />
-        <Plot title="Lag" history={history} field="lagMs" tone="warn" format={duration} />
+        <Plot title="Lag of messages" history={history} field="lagMs" tone="warn" format={duration} />
       </div>
     </Panel>
   )
@@ -180,7 +208,7 @@ function Tiles({ now }: { now: Now }) {
   const figures = statsOf(now)
   const isStuck = now.sagas?.groups.some(({ state }) => state === 'stuck')
   const links: Partial<Record<keyof Figures, string>> = {
-    lagMs: href('outbox', { state: laggingState(now) }),
+    lagMs: now.lags[0] ? hrefOfLag(now.lags[0]) : href('outbox'),
     sagas: href('sagas', { state: isStuck ? 'stuck' : 'failed' }),
   }
   // The overview covers only this database. `twoPhase` also finds undecided transactions in other databases.

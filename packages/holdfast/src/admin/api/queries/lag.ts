@@ -1,0 +1,275 @@
+/**
+ * The one definition of lag, for `holdfast status`, the studio and the gauge `holdfast_lag_seconds`: the time for
+ * which work has been ready without progress.
+ *
+ * - A wait that the code asked for is no lag: a delay, a sleep, a signal, a reply or a child. The message or the
+ *   child has a lag of its own.
+ * - A step that a live worker runs makes progress, unless it has failed before. Retries are no progress.
+ * - Every other wait is lag, also a pause and a concurrency limit.
+ * - Work that gave up has no lag. gave-up.ts counts it.
+ *
+ * Each outbox, consumer and kind of saga is read on its own, so that one backlog hides no other.
+ */
+
+import { readGroupStats } from '../../../messaging/queue/stats.ts'
+import { leaseEnd } from '../../../primitives/lease/heartbeat.ts'
+import { type Sql, sql } from '../../../store/sql/sql.ts'
+import { leaseOf } from '../../../workflows/saga/journal/holders.ts'
+import { STAGE } from '../../../workflows/saga/journal/rows.ts'
+import { IS_INTERRUPTED_OFTEN } from '../../../workflows/saga/journal/tables.ts'
+import type { Lag } from '../model.ts'
+import { toReason } from '../paging/content.ts'
+import { countGroups, findKeys, keyRows, mergeGroups } from '../paging/groups.ts'
+import type { BoundedReader } from '../paging/reader.ts'
+import { BLOCKED, DELAYED, PARKED, READY } from './delivery.ts'
+import { summarizeSagas } from './saga-summaries.ts'
+import { UNFINISHED } from './sagas.ts'
+import { readTwoPhase } from './two-phase.ts'
+import { REQUESTED, readTopics } from './unattended.ts'
+import { readSchedules } from './workers.ts'
+
+/** Each read, with the part of Holdfast whose tables it needs. */
+const PARTS = {
+  outbox: ofOutboxes,
+  queue: ofQueue,
+  inbox: ofParked,
+  'dead-letter': ofRequestedRetries,
+  saga: async (reader: BoundedReader) => [...(await ofSagas(reader)), ...(await ofSchedules(reader))],
+  'two-phase': ofTwoPhase,
+}
+
+/** Returns the lags, longest first. `read` can skip a part that it cannot read by returning null. */
+export async function readLags(
+  read: (work: (reader: BoundedReader) => Promise<Lag[]>, part: string) => Promise<Lag[] | null>,
+): Promise<Lag[]> {
+  const lags: Lag[] = []
+  for (const [part, work] of Object.entries(PARTS)) lags.push(...((await read(work, part)) ?? []))
+  return lags.filter(({ lagMs }) => lagMs > 0).sort((a, b) => b.lagMs - a.lagMs)
+}
+
+function lagOf(kind: Lag['kind'], name: string, lagMs: number, why: string, details: Partial<Lag> = {}): Lag {
+  const { topic = null } = details
+  const subject = topic === null ? `${kind} "${name}"` : `group "${name}" of topic "${topic}"`
+  return {
+    kind,
+    name,
+    topic,
+    subject,
+    lagMs,
+    why,
+    isFailing: false,
+    messages: null,
+    sagaId: null,
+    ...details,
+  }
+}
+
+async function ofOutboxes(reader: BoundedReader): Promise<Lag[]> {
+  const { store, nowMs } = reader
+  // SQLite's outbox has an index on the name only.
+  const ready =
+    store.dialect.name === 'postgres'
+      ? READY
+      : { ...READY, columns: ['name'] as const, isPostgresIndex: false }
+  const lags: Lag[] = []
+  for (const [messages, grouping] of [
+    ['ready', ready],
+    ['delayed', DELAYED],
+  ] as const) {
+    for (const { key, oldestAgeMs } of mergeGroups(reader, (await countGroups(reader, grouping)).groups, [
+      'name',
+    ]))
+      lags.push(
+        lagOf('outbox', key.name, oldestAgeMs, 'Due messages wait for a worker to send them', { messages }),
+      )
+  }
+  const { keys } = await findKeys(reader, {
+    table: 'outbox_key_queue',
+    columns: BLOCKED.columns.toReversed(),
+  })
+  const blocked = new Map<string, Lag>()
+  for (const { name, partition_no } of keys) {
+    const [first] = await store.read<{ published_at_ms: unknown; topic: string; error: string | null }>(
+      sql`select published_at_ms, topic, error from ${store.table('outbox_parked')}
+        where partition_no = ${Number(partition_no)} and name = ${name} order by sequence limit 1`,
+    )
+    const lagMs = nowMs - Number(first?.published_at_ms)
+    if (first === undefined || lagMs <= (blocked.get(name)?.lagMs ?? 0)) continue
+    const why = `The broker refuses a message: ${toReason(reader, first.error ?? 'no reason is recorded', first.topic)}`
+    blocked.set(name, lagOf('outbox', name, lagMs, why, { messages: 'blocked', isFailing: true }))
+  }
+  return [...lags, ...blocked.values()]
+}
+
+async function ofQueue(reader: BoundedReader): Promise<Lag[]> {
+  const unread = (await readTopics(reader)).filter(({ groups }) => groups.length === 0)
+  return [
+    ...(await readGroupStats(reader.store, 0)).map(({ topic, group, oldestAgeMs }) =>
+      lagOf('consumer', group, oldestAgeMs, 'Events wait for the consumer', { topic, messages: 'queued' }),
+    ),
+    ...unread.map(({ topic, oldest }) =>
+      lagOf('topic', topic, Number(oldest), 'No consumer reads the topic'),
+    ),
+  ]
+}
+
+async function ofParked(reader: BoundedReader): Promise<Lag[]> {
+  const { store, maxCount } = reader
+  const { groups } = await countGroups(reader, PARKED)
+  const lags: Lag[] = []
+  for (const {
+    key: { scope, topic },
+    oldestAgeMs,
+  } of mergeGroups(reader, groups, ['scope', 'topic'])) {
+    const partitions = groups.flatMap(({ key }) =>
+      key.scope === scope && key.topic === topic ? Number(key.partition_no) : [],
+    )
+    const [failed] = await store.read<{ error: string }>(
+      sql`select error from (select error from ${store.table('inbox_parked')}
+          where ${store.dialect.isOneOf(sql`partition_no`, 'integer', partitions)} and scope = ${scope} and topic = ${topic} limit ${maxCount}
+        ) as parked where error is not null limit 1`,
+    )
+    const why = failed
+      ? `The handler has failed and is retried: ${toReason(reader, failed.error, topic)}`
+      : 'Events wait behind an earlier event of their key'
+    lags.push(
+      lagOf('consumer', groupOf(scope), oldestAgeMs, why, {
+        topic,
+        messages: 'parked',
+        isFailing: failed !== undefined,
+      }),
+    )
+  }
+  return lags
+}
+
+async function ofRequestedRetries(reader: BoundedReader): Promise<Lag[]> {
+  return (await countGroups(reader, REQUESTED)).groups.map(({ key: { source, topic }, oldestAgeMs }) =>
+    lagOf('consumer', groupOf(source), oldestAgeMs, 'The retry of a dead letter waits for the consumer', {
+      topic,
+    }),
+  )
+}
+
+function groupOf(source: string): string {
+  return source.slice('inbox/'.length)
+}
+
+/** Without an index on the time, a bounded read checks this many of the oldest sagas of each kind and status. */
+const SAGAS_CHECKED = 200
+
+/** Returns, for each kind of saga, the saga that has waited longest and the saga that has failed longest. */
+async function ofSagas(reader: BoundedReader): Promise<Lag[]> {
+  const { store, nowMs, isExact, maxCount } = reader
+  const { table, dialect } = store
+  const keys = (await countGroups(reader, UNFINISHED)).groups.map(({ key }) => key)
+  const waitingFor = (...waits: string[]) =>
+    keys.filter(({ status }) => waits.some((wait) => status.endsWith(`/${wait}`)))
+  const kinds = [...new Map(keys.map((key) => [key.name, key])).values()]
+  const limit = isExact ? maxCount : SAGAS_CHECKED
+  const oldest = sql`s.status = g.status and s.name = g.name order by s.started_at_ms limit ${limit}`
+  const calls = sql`${table('saga_call')} as c where c.incarnation = s.incarnation`
+  const failure = dialect.name === 'postgres' ? sql`cast(c.failure as json)` : sql`c.failure`
+
+  const waiting = [
+    // An event sets `poll_at_ms` to 0, so woken sagas must not crowd out those that are due by their time.
+    ...(await findEarliest(
+      reader,
+      kinds,
+      sql`s.due_at_ms`,
+      sql`s.name = g.name and s.urgency >= 0 and s.poll_at_ms between 1 and ${nowMs} order by s.poll_at_ms limit 1`,
+      sql`s.name = g.name and s.urgency >= 0 and s.poll_at_ms = 0 limit ${limit}`,
+    )),
+    // A signal wakes its saga only when a runner reads it.
+    ...(await findEarliest(
+      reader,
+      kinds,
+      sql`(select min(e.sent_at_ms) from ${table('saga_signal')} as e where e.incarnation = s.incarnation and e.unread_in || '' = s.name)`,
+      sql`s.id in (select saga_id from ${table('saga_signal')} where unread_in = g.name order by number limit ${limit})
+        and s.begun = 1 and s.state in ('running', 'compensating')`,
+    )),
+    ...(await findEarliest(reader, waitingFor('code'), sql`s.mismatched_at_ms`, oldest)),
+    // A held saga is ready since its runner's lease ended. If the lease is gone, its last call is the best guess.
+    ...(await findEarliest(
+      reader,
+      waitingFor('step'),
+      sql`coalesce((select nullif(${leaseEnd(store)}, 0) from ${leaseOf(store, sql`s.holder`)} and l.epoch = s.held_epoch),
+        ${dialect.greatest}(coalesce(s.due_at_ms, s.started_at_ms), coalesce((select max(c.began_at_ms) from ${calls}), 0)))`,
+      oldest,
+    )),
+  ]
+  const failing = await findEarliest(
+    reader,
+    waitingFor('retry', 'step', 'runner', 'queue'),
+    sql`(select min(case when c.attempts > 0 and c.failure is not null then cast(${failure} ->> 'sinceMs' as bigint)
+        when c.stage = ${STAGE.begun} and c.step = s.interrupted_step and ${IS_INTERRUPTED_OFTEN} then c.began_at_ms end)
+      from ${calls})`,
+    oldest,
+  )
+  const longest = (sagas: WaitingSaga[]) =>
+    new Map(sagas.sort((a, b) => b.sinceMs - a.sinceMs).map((saga) => [saga.name, saga])).values()
+  const found = [...longest(failing), ...longest(waiting)].sort((a, b) => a.sinceMs - b.sinceMs)
+  const summaries = await summarizeSagas(
+    reader,
+    found.map(({ id }) => id),
+  )
+  return summaries.map(({ id, name, why }) => {
+    const { sinceMs } = found.find((saga) => saga.id === id) as WaitingSaga
+    return lagOf('saga', name, nowMs - sinceMs, why, {
+      sagaId: id,
+      isFailing: failing.some((saga) => saga.id === id),
+    })
+  })
+}
+
+interface WaitingSaga {
+  readonly id: string
+  readonly name: string
+  readonly sinceMs: number
+}
+
+/** For each key `g` and each range, returns the saga `s` with the earliest `since`, if that time has passed. */
+async function findEarliest(
+  reader: BoundedReader,
+  keys: readonly Readonly<Record<'status' | 'name', string>>[],
+  since: Sql,
+  ...ranges: readonly Sql[]
+): Promise<WaitingSaga[]> {
+  if (keys.length === 0) return []
+  const { store, nowMs } = reader
+  // A scalar subquery can return only one column.
+  const selects = ranges.map(
+    (range) => sql`select g.name, (
+        select since_ms || ' ' || id from (select s.id, ${since} as since_ms from ${store.table('saga')} as s where ${range}) as checked
+        where since_ms < ${nowMs} order by since_ms limit 1
+      ) as found from ${keyRows(reader, ['status', 'name'], keys)}`,
+  )
+  const rows = await store.read<{ name: string; found: string | null }>(sql.join(selects, ' union all '))
+  return rows.flatMap(({ name, found }) =>
+    found === null
+      ? []
+      : { name, id: found.slice(found.indexOf(' ') + 1), sinceMs: Number.parseInt(found, 10) },
+  )
+}
+
+async function ofSchedules(reader: BoundedReader): Promise<Lag[]> {
+  return (await readSchedules(reader)).map(({ name, lagMs }) =>
+    lagOf('schedule', name, lagMs, 'A due run has not started'),
+  )
+}
+
+async function ofTwoPhase({ store }: BoundedReader): Promise<Lag[]> {
+  const lags = (await readTwoPhase(store)).map(({ log, oldestAgeMs }) =>
+    lagOf('two-phase', log, oldestAgeMs, 'A decision has not reached every participant'),
+  )
+  if (store.dialect.name !== 'postgres') return lags
+  // `store.prepared` would need a second connection.
+  const [row] = await store.read<{ ms: unknown }>(
+    sql`select date_part('epoch', clock_timestamp() - min(prepared)) * 1000 as ms from pg_prepared_xacts
+      where database = current_database() and gid like 'holdfast:%'`,
+  )
+  return [
+    ...lags,
+    lagOf('two-phase', 'prepared', Math.round(Number(row?.ms)), 'A prepared transaction holds its locks'),
+  ]
+}
