@@ -81,7 +81,7 @@ const ONLY_IN_FULL_RUN = [
   'test/interrupted/interrupted.fault.test.ts',
   // Without these files, Kafka, Python and the studio run in their short form.
   `${KAFKA}/{leaders.fault,node.fault,secure.db}.test.ts`,
-  'test/python/{guides.e2e,hunt,thrift-steps.fault}.test.ts',
+  'test/python/{guides.e2e,hunt,rolling-deploy.fault,thrift-steps.fault}.test.ts',
   '**/admin/studio/incidents.test.ts',
 ]
 const omitted = [...defaultExclude, ...(process.env.HOLDFAST_TEST_SHORT ? ONLY_IN_FULL_RUN : [])]

@@ -17,6 +17,7 @@ import { migrate } from '../../packages/holdfast/src/store/migrations/migration-
 import type { Store, Transaction } from '../../packages/holdfast/src/store/store.ts'
 import { createParticipant } from '../../packages/holdfast/src/workflows/participant/participant.ts'
 import { STEP_PHASES } from '../../packages/holdfast/src/workflows/participant/step.ts'
+import { describeOnceContract, type OnceCaller, onceIn } from '../contracts/once.ts'
 import { createOutbox } from '../support/message-engines.ts'
 import { fence } from '../support/on-store.ts'
 import { freshPool } from '../support/postgres.ts'
@@ -49,6 +50,36 @@ describe.each(storeKinds)('on %s', (kind) => {
     expect(expected).toMatchObject({ code })
     expect(await peer.commit(expression).catch(comparable)).toEqual(expected)
   }
+
+  describe('once', () => {
+    let inTypeScript: OnceCaller
+    const inPython: OnceCaller = (request, result = null, fails = false) =>
+      peer.run('debit_once(request, result, fails)', { request, result, fails })
+    const debits = async () => (await store.query('select what from debit')).length
+    beforeAll(async () => {
+      await store.execute('create table debit (what text)')
+      const hf = holdfast(url)
+      inTypeScript = onceIn(hf)
+      return () => hf.close()
+    })
+    describeOnceContract('Python, then TypeScript', () => ({ callers: [inPython, inTypeScript], debits }))
+    describeOnceContract('TypeScript, then Python', () => ({ callers: [inTypeScript, inPython], debits }))
+
+    it('compares a whole float with the same number of JavaScript', async () => {
+      await inTypeScript({ key: 'floats', input: [10, 0, 1e16, 1.5e20] }, 'first')
+      expect(await peer.commit('once(db, "floats", str, input=[10.0, -0.0, 1e16, 1.5e20])')).toBe('first')
+    })
+  })
+
+  it('starts a saga of a TypeScript worker', async () => {
+    const hf = holdfast(url)
+    onTestFinished(() => hf.close())
+    const echo = hf.saga('echo', async (_, input: unknown) => input)
+    const input = { $holdfast: 'Date', value: null }
+    const id = await peer.commit('start_saga(db, "echo", input)', { input })
+    await hf.worker([echo]).drain()
+    expect(await echo.get(id as string).result()).toEqual(input)
+  })
 
   it('stores the same rows in the same partitions', async () => {
     const keys = ['a', 'é', 'e\u0301', '漢', '😀', '\uffff', "%s?'\\"].flatMap((text) =>

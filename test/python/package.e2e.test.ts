@@ -23,6 +23,7 @@ it('builds a typed wheel that imports with the standard library alone', async ()
   expect(await runPython('-m', 'zipfile', '--list', folder.file(name))).toContain('/holdfast.thrift')
   expect(await runPython('-m', 'zipfile', '--list', folder.file(name))).toContain('holdfast_client/py.typed')
   expect(await runPython('-m', 'zipfile', '--list', folder.file(name))).toContain('/tables.json')
+  expect(await runPython('-m', 'zipfile', '--list', folder.file(name))).toContain('/errors.json')
   const code =
     'import sys; sys.path.append(sys.argv[1]); from holdfast_client import publish, Service, aio, testing'
   await runPython('-I', '-S', '-c', code, folder.file(name))

@@ -33,6 +33,19 @@ def step(saga, phase, epoch, behavior, applied=False, schema="holdfast"):
     return service.run_step(action, StepCall(saga, "a/é", phase, epoch, applied=applied))
 
 
+def debit_once(request, result, fails):
+    def work():
+        db.cursor().execute("insert into debit values ('seat')")
+        if fails:
+            raise HoldfastError("the seat is held")
+        return result
+
+    try:
+        return holdfast_client.once(db, work=work, **request)
+    finally:
+        db.commit()  # also after an error, as a caller who catches it would
+
+
 def lock(name, token, holder):
     return SimpleNamespace(name=name, token=token, holder=holder)
 
@@ -40,7 +53,7 @@ def lock(name, token, holder):
 for line in sys.stdin.buffer:
     expression, given = json.loads(line)
     try:
-        answer = {"value": eval(expression, {**vars(holdfast_client), "db": db, "step": step, "lock": lock, **given})}
+        answer = {"value": eval(expression, {**vars(holdfast_client), "db": db, "step": step, "lock": lock, "debit_once": debit_once, **given})}
     except HoldfastError as error:
         db.rollback()
         answer = {"error": vars(error)}

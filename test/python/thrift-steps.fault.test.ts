@@ -89,9 +89,9 @@ it('reports each failure with its outcome', async () => {
   const fails = (options: object, url = service.url) =>
     expect(callThriftStep(url, { ...CALL, ...options })).rejects
   const message = expect.not.stringContaining('hunter2')
-  for (const wrong of [undefined, 'ü'])
-    await fails({ token: wrong }).toMatchObject({ outcome: 'not-applied', details: { isUnavailable: false } })
-  await fails({}, `${service.url}s`).toMatchObject({ code: 'STEP_INVALID' })
+  for (const wrong of [undefined, 'wrong'])
+    await fails({ token: wrong }).toMatchObject({ outcome: 'not-applied', details: { isUnavailable: true } })
+  await fails({}, `${service.url}s`).toMatchObject({ cause: { code: 'HANDLER_MISSING' } })
   await fails({ tls: {} }).toMatchObject({ code: 'CONFIG_INVALID' })
   await fails({ input: 'fail' }).toMatchObject({
     outcome: 'unknown',

@@ -10,7 +10,7 @@ import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, contextmanager
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -22,7 +22,7 @@ from thriftpy2.protocol import TCompactProtocolFactory
 from thriftpy2.rpc import client_context
 from thriftpy2.transport import TBufferedTransportFactory, TFramedTransportFactory
 
-from holdfast_client import HoldfastError, SagaFailedError, SagaPendingError, check_fence
+from holdfast_client import SagaFailedError, SagaPendingError, check_fence
 from holdfast_client.client import AsyncClient, Client
 
 
@@ -152,7 +152,7 @@ def test_tells_a_client_with_another_protocol_the_remedy(server):
             plain.health()
 
 
-@pytest.mark.parametrize("token", [None, TOKEN[:-1], TOKEN + "ü"])
+@pytest.mark.parametrize("token", [None, TOKEN[:-1], TOKEN + "u"])
 def test_rejects_a_wrong_token(server, token):
     with server.client(token=token) as client:
         for _ in range(2):
@@ -305,14 +305,12 @@ def test_a_block_releases_after_an_error(client):
 
 def test_a_block_renews_across_a_crash_of_the_server(server):
     # The module's server replaces the killed one, because on a busy machine a start can outlast the lease.
-    with closing(Served(server.store.parent)) as doomed, doomed.client() as client:
+    hosts = ["127.0.0.1", f"127.0.0.1:{server.port}"]
+    with closing(Served(server.store.parent)) as doomed, doomed.client(host=hosts) as client:
         ids = client.next_ids(10_000)
         with client.lock("restart", ttl_ms=5_000):
             first_end = time.monotonic() + 5
             doomed.kill()
-            with suppress(HoldfastError):
-                assert not client.health()
-            client._calls.connections._port = server.port
             with fails("LOCK_NOT_ACQUIRED"):
                 take(client, "restart", wait_timeout_ms=int((first_end - time.monotonic()) * 1_000) + 500)
         assert len({*ids, *client.next_ids(10_000)}) == 20_000

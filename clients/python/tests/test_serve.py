@@ -2,30 +2,33 @@
 
 import asyncio
 import json
+import socket
 import sqlite3
 import subprocess
 import threading
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from decimal import Decimal
 from socketserver import ThreadingMixIn
 from wsgiref import simple_server
 
 import pytest
 from serving import Served
-from support import CLI, TOKEN, raises, serve_thrift, until
+from support import CLI, TOKEN, free_port, raises, serve_thrift, until
 from thriftpy2.rpc import make_server
 
 from holdfast_client import (
     InvalidEventError,
     SagaFailedError,
-    SagaStuckError,
     Service,
     StepRefusedError,
     UnavailableError,
     publish,
+    start_saga,
+    submit,
 )
-from holdfast_client.client import AsyncClient, Step, Tcc
+from holdfast_client.client import AsyncClient, Client, Step, Tcc
 from holdfast_client.thrift import extend
 
 NAMES = ("http", "thrift")
@@ -39,11 +42,17 @@ class ThreadedServer(ThreadingMixIn, simple_server.WSGIServer):
 class Shop:
     def __init__(self, folder):
         self.file, self.other = folder / "store.db", folder / "other.db"
+        self.ends = []
+        self.services = {}
         self.attempts = Counter()
         self.before_commit = lambda: None
         http = simple_server.make_server("127.0.0.1", 0, self.define("http").wsgi, ThreadedServer)
         threading.Thread(target=http.serve_forever, daemon=True).start()
-        common = {"token": TOKEN, "topics": ["orders"], "retry": {"maxAttempts": 3, "maxDelayMs": 100}}
+        common = {
+            "token": TOKEN,
+            "topics": ["orders", "ends"],
+            "retry": {"maxAttempts": 3, "maxDelayMs": 100},
+        }
         services = {
             "http": {"url": f"http://127.0.0.1:{http.server_port}/holdfast/", **common},
             "thrift": {
@@ -51,16 +60,23 @@ class Shop:
                 **common,
             },
         }
-        self.server = Served(folder, services=services, databases=[f"sqlite:{self.other}"], ttlMs=2_000)
+        self.server = Served(folder, services=services, databases=[f"sqlite:{self.other}"], ttlMs=4_000)
         self.client = self.server.client()
         self.sql("create table seen (service text, subject text, what text)")
 
     def define(self, name):
-        service = Service(name, self.connect, token=TOKEN)
+        service = Service(name, self.connect, token=["the token of last year", TOKEN])
+        service.ignore("orders", "without a handler")
+        for end in ("completed", "failed", "cancelled"):
+            service.on("ends", end)(lambda _, event: self.ends.append(event))
 
         def phase(db, input, context):
             if context.phase in ("do", "try") and input == "refuse":
                 raise StepRefusedError("no_money", details={"missing": 4711})
+            if input in ("decimal", "huge"):
+                raise StepRefusedError(
+                    "no", details={"due": Decimal("1.10") if input == "decimal" else "x" * 20_000}
+                )
             db.execute("insert into seen values (?, ?, ?)", (name, context.saga, context.phase))
             if input == "kill":
                 self.before_commit()
@@ -84,6 +100,7 @@ class Shop:
             if event.data == "outage" and attempt < 6:
                 raise UnavailableError("the database is down")
 
+        self.services[name] = service
         return service
 
     def connect(self, file=None):
@@ -96,6 +113,18 @@ class Shop:
     def seen(self, subject):
         rows = self.sql("select service, what from seen where subject like ? order by rowid", f"{subject}%")
         return [" ".join(row) for row in rows]
+
+    def end_of(self, id):
+        """Each of the two services receives the event."""
+        until(lambda: sum(event.key == id for event in self.ends) >= 2)
+        first, second = (event for event in self.ends if event.key == id)
+        assert first == second
+        return first.type, first.data
+
+    def status(self):
+        return subprocess.run(
+            [*CLI, "status", "--store", f"sqlite:{self.file}", "--json"], capture_output=True, text=True
+        ).stdout
 
     def run(self, id, *steps):
         return self.client.run(steps, id=id, wait_timeout_ms=100_000)
@@ -146,8 +175,111 @@ def test_compensates_and_reports_the_refusal(shop, last):
 def test_keeps_a_step_without_compensation_only_if_the_caller_says_so(shop):
     with pytest.raises(SagaFailedError):
         shop.run("kept", Step("http", "final", compensate=False), Step("http", "step", "refuse"))
-    with pytest.raises(SagaStuckError, match="has no compensation"):
-        shop.run("stuck", Step("http", "final"), Step("http", "step", "refuse"))
+    action = shop.services["http"].step("late")(lambda *_: None)
+    shop.client.submit([Step("http", "late"), Step("http", "step", "refuse")], id="waits")
+    until(lambda: r"has no phase \"compensate\" of the action \"late\"" in shop.status())
+    compensated = threading.Event()
+    action.compensate(lambda *_: compensated.set())
+    with pytest.raises(SagaFailedError):
+        shop.client.result("waits", wait_timeout_ms=100_000)
+    assert compensated.is_set()
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_passes_inputs_and_results_on_unchanged(shop, name):
+    references = [["x"]] + [[{"$holdfast": "reference", "value": n + 2}] * 2 for n in range(14)]
+    order = {"metadata": references, "price": 10.0, "2": 1e22, "1": -0.0, "_parsers": 1, "rows": '"},\\'}
+    assert json.dumps(shop.run(f"foreign {name}", Step(name, "step", order))) == json.dumps([order])
+    text = "😀" * 200_000
+    assert shop.run(f"large {name}", Step(name, "step", text)) == [text]
+
+
+def test_ignores_the_order_of_keys_in_a_repeated_start(shop):
+    for order in ({"a": 1, "b": 2}, {"b": 2, "a": 1}):
+        assert shop.run("reordered", Step("http", "step", order)) == [order]
+
+
+@pytest.mark.parametrize("name", NAMES)
+@pytest.mark.parametrize(("input", "details"), [("decimal", {"due": "1.10"}), ("huge", {})])
+def test_keeps_a_refusal_whose_details_are_not_json(shop, name, input, details):
+    with pytest.raises(SagaFailedError) as caught:
+        shop.run(f"{input} {name}", Step(name, "step", input))
+    assert (caught.value.reason, caught.value.details) == ("no", details)
+
+
+@pytest.mark.parametrize("database", ["file", "other"])
+def test_runs_a_transaction_if_and_only_if_its_start_commits(shop, database):
+    steps = [Step("thrift", "step", 1.0)]
+    with shop.connect(getattr(shop, database)) as db:
+        submit(db, steps, id=f"rolled back {database}")
+        db.rollback()
+        for _ in range(2):
+            submit(db, steps, id=f"committed {database}", publish_to="ends")
+        db.commit()
+    assert shop.client.result(f"committed {database}", wait_timeout_ms=100_000) == [1.0]
+    assert shop.end_of(f"committed {database}") == (
+        "completed",
+        {"id": f"committed {database}", "results": [1.0]},
+    )
+    assert shop.seen(f"committed {database}") == ["thrift do"]
+    with raises("SAGA_NOT_FOUND"):
+        shop.client.read_saga(f"rolled back {database}")
+
+
+def test_publishes_the_end_of_transactions_that_were_submitted_while_the_server_was_down(shop):
+    shop.server.close()
+    with shop.connect(shop.other) as db, db:
+        submit(db, [Step("http", "step", "refuse")], id="down refused", publish_to="ends")
+        submit(db, [Step("misspelled", "step")], id="down invalid", publish_to="ends")
+        submit(db, [Step("http", "step")], id="down late", publish_to="ends", timeout_ms=1)
+    shop.server.start()
+    type, data = shop.end_of("down refused")
+    assert (type, data["step"], data["reason"], data["details"]) == (
+        "failed",
+        "1:http.step",
+        "no_money",
+        {"missing": 4711},
+    )
+    type, data = shop.end_of("down invalid")
+    assert type == "failed" and "$.steps[0].service" in data["message"]
+    assert shop.end_of("down late")[0] == shop.client.read_saga("down late").state
+    assert shop.seen("down") == []
+
+
+def test_compensates_after_a_cancellation_or_a_deadline(shop):
+    steps = [Step("thrift", "step"), Step("http", "never-deployed")]
+    shop.client.submit(steps, id="asked", publish_to="ends")
+    shop.client.submit(steps, id="deadline", timeout_ms=1_000)
+    until(lambda: shop.seen("asked"))
+    assert shop.client.cancel("asked")
+    assert shop.end_of("asked")[0] == "cancelled"
+    assert shop.seen("asked") == ["thrift do", "thrift compensate"]
+    assert not shop.client.cancel("asked")
+    with pytest.raises(SagaFailedError, match="time"):
+        shop.client.result("deadline", wait_timeout_ms=100_000)
+    assert shop.seen("deadline").count("thrift do") == shop.seen("deadline").count("thrift compensate")
+
+
+def test_publishes_the_end_of_a_transaction_that_is_cancelled_before_it_begins(shop):
+    declared = {"steps": [{"service": "http", "action": "step"}], "publishTo": "ends"}
+    with shop.connect() as db, db:
+        start_saga(db, "transaction", declared, id="unbegun", delay_ms=3_600_000)
+    assert shop.client.cancel("unbegun")
+    assert shop.end_of("unbegun")[0] == "cancelled"
+
+
+def test_passes_over_servers_that_are_down_or_frozen(shop):
+    with socket.create_server(("127.0.0.1", 0)) as frozen:
+        hosts = [f"127.0.0.1:{port}" for port in (free_port(), frozen.getsockname()[1], shop.server.port)]
+        with Client(hosts, token=TOKEN, timeout_ms=60_000) as client:
+            assert len(client.next_ids(1) + client.next_ids(1)) == 2
+        frozen.setblocking(False)
+        frozen.accept()[0].close()
+        with pytest.raises(BlockingIOError):  # the second call has not tried it again
+            frozen.accept()
+    for wrong in ([], ["a:0"], "thrift://a:1", "a:1,b:2"):
+        with raises("CONFIG_INVALID"):
+            Client(wrong)
 
 
 @pytest.mark.parametrize(

@@ -3,9 +3,8 @@
 import asyncio
 import io
 import json
-import sqlite3
 import threading
-from contextlib import closing, nullcontext
+from contextlib import nullcontext
 from functools import partial
 
 import psycopg
@@ -58,7 +57,7 @@ def test_serves_steps_and_own_methods_on_one_port(stack, transport):
         for invalid in (None, IDL.StepCall(), IDL.StepCall("a", "s", "a", "do", -1, "1")):
             with pytest.raises(IDL.Invalid):
                 client.holdfastStep(invalid, TOKEN)
-        with pytest.raises(IDL.Failed):  # an event of a topic without handlers must not be dropped
+        with pytest.raises(IDL.Unavailable):  # an event of a topic without handlers must wait
             client.holdfastEvent(IDL.Event("1", "t", '{"type":"e","data":1}', "{}"), TOKEN)
         assert client.holdfastStep(CALL, TOKEN).resultJson == '"paid"'
     assert CATALOG.thrift_services == ["twice"]
@@ -122,8 +121,8 @@ def test_any_failure_to_obtain_a_connection_means_retry_later():
                 call(with_step(Service("test", connect, token=None)))
 
 
-def test_a_wrong_connection_or_missing_tables_are_failures():
-    for connect in (nullcontext, object, lambda: closing(sqlite3.connect(":memory:"))):
+def test_a_wrong_connection_is_a_failure():
+    for connect in (nullcontext, object):
         with pytest.raises(IDL.Failed):
             call(with_step(Service("test", connect, token=None)))
 
@@ -174,17 +173,40 @@ def test_a_failed_commit_is_unavailable_only_if_waiting_can_help(stack, at_commi
     assert stack.counts("item", "holdfast_idempotency_record") == [0, 0]
 
 
+@on("psycopg")
+def test_blames_a_handler_that_loses_its_connection_three_times_in_a_row(stack):
+    def work(db, *_):
+        stack.insert(db, "(select 1 from pg_terminate_backend(pg_backend_pid()), pg_sleep(60))")
+
+    service = stack.service(do=work)
+    for answer in (IDL.Unavailable, IDL.Unavailable, IDL.Failed):
+        with pytest.raises(answer) as caught:
+            call(service)
+    assert caught.value.code == "STEP_FAILED"
+
+
+@on("plain", "session")
+def test_does_not_let_a_retry_confirm_a_handler_that_has_committed_by_itself(stack):
+    with pytest.raises(IDL.Failed) as caught:
+        call(stack.service(do=lambda db, *_: db.commit()))
+    assert caught.value.code == "TRANSACTION_ENDED"
+
+
 def test_refuses_definitions_that_cannot_work():
     async def work(*_): ...
 
     service = with_step(Service("test", nullcontext, token=None))
     for define in (
         partial(with_step, service),
+        lambda: service.ignore("t"),
+        lambda: (service.ignore("t", "e"), service.on("t", "e")(print)),
+        lambda: Service("test", nullcontext, token=[]),
+        lambda: Service("test", nullcontext, token=TOKEN + "\n"),
         lambda: service.step("b")(work),
         lambda: service.step("a/b")(print),
     ):
         with raises("CONFIG_INVALID"):
             define()
     service.tcc("half")(print)
-    with pytest.raises(IDL.Invalid):
+    with pytest.raises(IDL.Unavailable):
         extend(service)[1].holdfastStep(IDL.StepCall("half", "s", "a", "try", 1, "1"))

@@ -3,14 +3,26 @@
 import sqlite3
 from contextlib import closing
 from datetime import datetime
-from typing import Any
+from decimal import Decimal
+from typing import Any, TypedDict
 
 import psycopg
 from django.db import connection
 from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker
 from sqlalchemy.orm import Session, sessionmaker
 
-from holdfast_client import Event, SagaFailedError, Service, StepContext, aio, check_fence, handle, publish
+from holdfast_client import (
+    Event,
+    SagaFailedError,
+    Service,
+    StepContext,
+    aio,
+    check_fence,
+    handle,
+    once,
+    publish,
+    submit,
+)
 from holdfast_client.client import AsyncClient, Client, Step, Tcc
 from holdfast_client.testing import published
 
@@ -43,6 +55,17 @@ async def locked_async(n: int) -> int:
     return n
 
 
+class Order(TypedDict):
+    id: str
+    cents: int
+
+
+def right_payloads(session: Session, order: Order, row: dict[str, Any]) -> None:
+    publish(session, "t", "e", {"order": order, "rows": [row], "mixed": [1, "a", None]}, key="k")
+    submit(session, [Step("a", "b", order)], id="a", publish_to="t")
+    once(session, "k", lambda: order, input=row)
+
+
 def right(session: Session, file: sqlite3.Connection, pg: psycopg.Connection[Any]) -> str | None:
     for id in (publish(db, "t", "e", {"a": [1]}, key="k") for db in (session, file, file.cursor(), pg)):
         id.upper()
@@ -70,6 +93,7 @@ async def wrong(session: Session, async_session: AsyncSession) -> None:
     await aio.publish(session, "t", "e", 1, key="k")  # type: ignore[arg-type]
     aio.publish(async_session, "t", "e", 1, key="k")  # type: ignore[unused-coroutine]
     publish(session, "t", "e", datetime.now(), key="k")  # type: ignore[arg-type]
+    publish(session, "t", "e", {"price": Decimal(1)}, key="k")  # type: ignore[dict-item]
     publish(session, "t", "e", 1, key=1)  # type: ignore[arg-type]
     publish(session, "t", "e", 1)  # type: ignore[call-arg]
     check_fence(session, "a")  # type: ignore[arg-type]

@@ -1,6 +1,5 @@
 """Runs both versions and prints their audits. main.ts prepares the environment."""
 
-import logging
 import signal
 import sys
 from contextlib import ExitStack
@@ -45,7 +44,6 @@ def interrupt(number, frame):
     sys.exit(128 + number)
 
 
-logging.getLogger("holdfast").setLevel(logging.ERROR)  # each customer would report each kill
 signal.signal(signal.SIGINT, interrupt)
 signal.signal(signal.SIGTERM, interrupt)
 main()

@@ -43,6 +43,10 @@ class System:
             else:
                 with psycopg.connect(url) as db:
                     migrate(db)
+        if self.version == "with_holdfast":
+            os.environ["CHECKOUT_PORT"] = str(next(ports))
+            execute("orders", Path("with_holdfast/checkout.sql").read_text())
+            self.launch("checkout")
         self.launch(*SERVICES)
 
     def launch(self, *services):

@@ -1,21 +1,43 @@
-"""Places an order, as the web application of the shop does."""
+"""The web application of the shop: it places an order, and learns from an event how the order has ended."""
 
-from holdfast_client import SagaFailedError
-from holdfast_client.client import Client, Step, Tcc
+import psycopg
+from holdfast_client import Service, Step, Tcc, submit
+from holdfast_client.thrift import extend
+from thriftpy2.rpc import make_server
 
-from shop import port_of
+from shop import database_of, port_of
+
+
+def connect():
+    return psycopg.connect(database_of("orders"))
 
 
 def place(order):
-    """If a service refuses, the earlier steps are compensated. Otherwise the transfer is confirmed."""
+    """Returns the order's outcome, or None while it runs. The customer asks again with the same order.
+
+    The order and its transaction commit together, also while `holdfast serve` is down. If a service refuses,
+    the earlier steps are compensated. Otherwise the transfer is confirmed.
+    """
     steps = [
         Step("stock", "reserve", order),
         Tcc("accounts", "transfer", order),
         Step("shipping", "ship", order),
     ]
-    with Client("127.0.0.1", port_of("orders")) as holdfast:
-        try:
-            holdfast.run(steps, id=order["id"], wait_timeout_ms=90_000)
-        except SagaFailedError:
-            return "failed"
-    return "completed"
+    with connect() as db:
+        if db.execute("insert into orders (id) values (%(id)s) on conflict do nothing", order).rowcount:
+            submit(db, steps, id=order["id"], timeout_ms=15 * 60_000, publish_to="checkouts")
+        return db.execute("select outcome from orders where id = %(id)s", order).fetchone()[0]
+
+
+service = Service("checkout", connect, token=None)
+
+
+@service.on("checkouts", "completed")
+@service.on("checkouts", "failed")
+@service.on("checkouts", "cancelled")
+def record_outcome(db, event):
+    db.execute("update orders set outcome = %s where id = %s", [event.type, event.data["id"]])
+
+
+if __name__ == "__main__":
+    make_server(*extend(service), "127.0.0.1", port_of("checkout")).serve()

@@ -214,6 +214,15 @@ begin
   if written = 0 then raise 'another attempt has finished the step' using errcode = '55H02'; end if;
   return 1;
 end $$;
+CREATE FUNCTION holdfast.holdfast_start(name text, input jsonb DEFAULT NULL::jsonb, id text DEFAULT NULL::text, delay_ms bigint DEFAULT NULL::bigint, priority integer DEFAULT NULL::integer, timeout_ms bigint DEFAULT NULL::bigint) RETURNS text
+    LANGUAGE plpgsql
+    AS $$
+declare random_id text := gen_random_uuid();
+begin
+  insert into "holdfast"."holdfast_saga_request" (request_id, name, id, input, priority, delay_ms, timeout_ms)
+    values (random_id, name, id, input::text, priority, delay_ms, timeout_ms);
+  return coalesce(id, random_id);
+end $$;
 SET default_tablespace = '';
 SET default_table_access_method = heap;
 CREATE TABLE holdfast.holdfast_audit (
@@ -585,6 +594,23 @@ CREATE TABLE holdfast.holdfast_saga_flow (
     window_ms bigint NOT NULL,
     used integer NOT NULL
 );
+CREATE TABLE holdfast.holdfast_saga_request (
+    number bigint DEFAULT ((date_part('epoch'::text, clock_timestamp()) * (1000000)::double precision))::bigint NOT NULL,
+    request_id text NOT NULL,
+    requested_at_ms bigint DEFAULT ((date_part('epoch'::text, clock_timestamp()) * (1000)::double precision))::bigint NOT NULL,
+    name text NOT NULL,
+    id text,
+    input text,
+    priority integer,
+    delay_ms bigint,
+    timeout_ms bigint,
+    CONSTRAINT delay_is_at_most_10_years CHECK ((delay_ms <= '315576000000'::bigint)),
+    CONSTRAINT id_has_1_to_380_characters CHECK (((length(id) >= 1) AND (length(id) <= 380))),
+    CONSTRAINT input_has_at_most_1_mib CHECK ((octet_length(input) <= 1048576)),
+    CONSTRAINT name_has_1_to_150_characters CHECK (((length(name) >= 1) AND (length(name) <= 150))),
+    CONSTRAINT priority_is_0_to_1000 CHECK (((priority >= 0) AND (priority <= 1000))),
+    CONSTRAINT timeout_is_1_ms_to_10_years CHECK (((timeout_ms >= 1) AND (timeout_ms <= '315576000000'::bigint)))
+);
 CREATE TABLE holdfast.holdfast_saga_runner (
     name text NOT NULL,
     owner text NOT NULL
@@ -655,132 +681,132 @@ INSERT INTO holdfast.holdfast_consumer VALUES
 	('tickets', 'kitchen', 'kitchen', 0, NULL, NULL),
 	('replies', 'sagas', 'sagas', 0, NULL, NULL);
 INSERT INTO holdfast.holdfast_dead_letter VALUES
-	('cb0366c3-ffff-4282-96f5-57835d8f0aba', 'inbox/billing', 7, 1, 0, NULL, 0, 1798476476724, 1798476474143, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+	('786303b7-b486-4bcc-9090-6075987b6335', 'inbox/billing', 7, 1, 0, NULL, 0, 1798477633847, 1798477631599, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 INSERT INTO holdfast.holdfast_fence VALUES
-	('import', 1798476477347000, 'host:22510:8:782ac782-11b5/1');
+	('import', 1798477634382000, 'host:10313:8:936fb48c-1b80/1');
 INSERT INTO holdfast.holdfast_heartbeat VALUES
-	('726a7c9d-c586-41e7-8944-29479e876357', 1, 1798476482717, 10000),
-	('057070d2-1af3-47c7-89ea-d8b2c89a9687', 5, 1798476487090, 10000),
-	('d4b20f82-1504-410f-b223-276d1ad9c383', 4, 1798476487562, 10000);
+	('edbf7dc4-d14a-40ce-aeab-444bf805abd1', 1, 1798477640465, 10000),
+	('0a2db068-cf66-4adb-85d1-1308a53e5e5b', 4, 1798477642060, 10000),
+	('dacdc4e6-c0d0-42e3-9854-f4fd0ec54d88', 4, 1798477644575, 10000);
 INSERT INTO holdfast.holdfast_history VALUES
-	(1007, 29974607, 0, 0, 0);
+	(1027, 29974627, 0, 0, 0);
 INSERT INTO holdfast.holdfast_id_counter VALUES
 	('ids', 1, 4096);
 INSERT INTO holdfast.holdfast_idempotency_record VALUES
-	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798476474107, 315360000000),
-	('inbox/billing', 'handled', 'orders', 1, NULL, 1798476476557, 315360000000),
-	('inbox/kitchen', 'asking~1v81g5pes7/cook:do', 'tickets', 1, NULL, 1798476476588, 604800000),
-	('participant/messages', 'asking~1v81g5pes7', '', 0, NULL, 1798476476629, 315360000000),
-	('participant/messages', 'asking~1v81g5pes7', 'cook/do', 0, NULL, 1798476476629, 315360000000),
-	('inbox/kitchen', 'cancelled~2p9e2zp3ho/cook:do', 'tickets', 1, NULL, 1798476476674, 604800000),
-	('inbox/billing', 'dead', 'orders', 1, NULL, 1798476476687, 315360000000),
-	('participant/messages', 'cancelled~2p9e2zp3ho', '', 0, NULL, 1798476476715, 315360000000),
-	('participant/messages', 'cancelled~2p9e2zp3ho', 'cook/do', 0, NULL, 1798476476715, 315360000000);
+	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798477631544, 315360000000),
+	('inbox/billing', 'handled', 'orders', 1, NULL, 1798477633683, 315360000000),
+	('inbox/kitchen', 'cancelled~b9terh5q0/cook:do', 'tickets', 1, NULL, 1798477633696, 604800000),
+	('participant/messages', 'cancelled~b9terh5q0', '', 0, NULL, 1798477633738, 315360000000),
+	('participant/messages', 'cancelled~b9terh5q0', 'cook/do', 0, NULL, 1798477633738, 315360000000),
+	('inbox/kitchen', 'asking~1sjpxq0ox2/cook:do', 'tickets', 1, NULL, 1798477633786, 604800000),
+	('inbox/billing', 'dead', 'orders', 1, NULL, 1798477633810, 315360000000),
+	('participant/messages', 'asking~1sjpxq0ox2', '', 0, NULL, 1798477633822, 315360000000),
+	('participant/messages', 'asking~1sjpxq0ox2', 'cook/do', 0, NULL, 1798477633822, 315360000000);
 INSERT INTO holdfast.holdfast_inbox_parked VALUES
-	('inbox/billing', 'orders', 1, 'key parked', 1798476475672001, 2, 1798476474544, 1798539103601, '1798476474154', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
-	('inbox/billing', 'orders', 1, 'key parked', 1798476475672002, 1, 1798476474544, 1798476476796, '1798476474156', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
+	('inbox/billing', 'orders', 1, 'key parked', 1798477632932001, 2, 1798477631930, 1798555796064, '1798477631612', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
+	('inbox/billing', 'orders', 1, 'key parked', 1798477632932002, 1, 1798477631930, 1798477633882, '1798477631619', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
 INSERT INTO holdfast.holdfast_inbox_session VALUES
-	('inbox/billing/orders', 0, 'host:22510:11:782ac782-11b5'),
-	('inbox/billing/orders', 1, 'host:22510:11:782ac782-11b5'),
-	('inbox/billing/orders', 4, 'host:22510:11:782ac782-11b5'),
-	('inbox/billing/orders', 3, 'host:22510:11:782ac782-11b5'),
-	('inbox/billing/orders', 2, 'host:22510:11:782ac782-11b5'),
-	('inbox/billing/orders', 5, 'host:22510:11:782ac782-11b5'),
-	('inbox/billing/orders', 6, 'host:22510:11:782ac782-11b5'),
-	('inbox/billing/orders', 7, 'host:22510:11:782ac782-11b5'),
-	('inbox/sagas/replies', 0, 'host:22510:13:782ac782-11b5'),
-	('inbox/sagas/replies', 1, 'host:22510:13:782ac782-11b5'),
-	('inbox/sagas/replies', 2, 'host:22510:13:782ac782-11b5'),
-	('inbox/sagas/replies', 4, 'host:22510:13:782ac782-11b5'),
-	('inbox/sagas/replies', 3, 'host:22510:13:782ac782-11b5'),
-	('inbox/sagas/replies', 5, 'host:22510:13:782ac782-11b5'),
-	('inbox/sagas/replies', 6, 'host:22510:13:782ac782-11b5'),
-	('inbox/sagas/replies', 7, 'host:22510:13:782ac782-11b5'),
-	('inbox/kitchen/tickets', 0, 'host:22510:12:782ac782-11b5'),
-	('inbox/kitchen/tickets', 2, 'host:22510:12:782ac782-11b5'),
-	('inbox/kitchen/tickets', 6, 'host:22510:12:782ac782-11b5'),
-	('inbox/kitchen/tickets', 3, 'host:22510:12:782ac782-11b5'),
-	('inbox/kitchen/tickets', 4, 'host:22510:12:782ac782-11b5'),
-	('inbox/kitchen/tickets', 5, 'host:22510:12:782ac782-11b5'),
-	('inbox/kitchen/tickets', 7, 'host:22510:12:782ac782-11b5'),
-	('inbox/kitchen/tickets', 1, 'host:22510:12:782ac782-11b5');
+	('inbox/billing/orders', 0, 'host:10313:11:936fb48c-1b80'),
+	('inbox/billing/orders', 7, 'host:10313:11:936fb48c-1b80'),
+	('inbox/billing/orders', 3, 'host:10313:11:936fb48c-1b80'),
+	('inbox/billing/orders', 5, 'host:10313:11:936fb48c-1b80'),
+	('inbox/billing/orders', 4, 'host:10313:11:936fb48c-1b80'),
+	('inbox/billing/orders', 2, 'host:10313:11:936fb48c-1b80'),
+	('inbox/billing/orders', 1, 'host:10313:11:936fb48c-1b80'),
+	('inbox/billing/orders', 6, 'host:10313:11:936fb48c-1b80'),
+	('inbox/kitchen/tickets', 0, 'host:10313:12:936fb48c-1b80'),
+	('inbox/kitchen/tickets', 2, 'host:10313:12:936fb48c-1b80'),
+	('inbox/kitchen/tickets', 1, 'host:10313:12:936fb48c-1b80'),
+	('inbox/kitchen/tickets', 3, 'host:10313:12:936fb48c-1b80'),
+	('inbox/kitchen/tickets', 5, 'host:10313:12:936fb48c-1b80'),
+	('inbox/kitchen/tickets', 4, 'host:10313:12:936fb48c-1b80'),
+	('inbox/kitchen/tickets', 7, 'host:10313:12:936fb48c-1b80'),
+	('inbox/kitchen/tickets', 6, 'host:10313:12:936fb48c-1b80'),
+	('inbox/sagas/replies', 0, 'host:10313:13:936fb48c-1b80'),
+	('inbox/sagas/replies', 1, 'host:10313:13:936fb48c-1b80'),
+	('inbox/sagas/replies', 2, 'host:10313:13:936fb48c-1b80'),
+	('inbox/sagas/replies', 3, 'host:10313:13:936fb48c-1b80'),
+	('inbox/sagas/replies', 4, 'host:10313:13:936fb48c-1b80'),
+	('inbox/sagas/replies', 6, 'host:10313:13:936fb48c-1b80'),
+	('inbox/sagas/replies', 5, 'host:10313:13:936fb48c-1b80'),
+	('inbox/sagas/replies', 7, 'host:10313:13:936fb48c-1b80');
 INSERT INTO holdfast.holdfast_lease VALUES
-	('drained', 'inbox/mail/orders', 'drain', 1, 1798476473931, 600000, NULL),
-	('drained', 'outbox/default', 'drain', 1, 1798476473931, 600000, NULL),
-	('inbox/mail/orders', '0', 'host:22510:2:782ac782-11b5', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '2', 'host:22510:2:782ac782-11b5', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '3', 'host:22510:2:782ac782-11b5', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '1', 'host:22510:2:782ac782-11b5', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '5', 'host:22510:2:782ac782-11b5', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '6', 'host:22510:2:782ac782-11b5', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '4', 'host:22510:2:782ac782-11b5', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '7', 'host:22510:2:782ac782-11b5', 1, 0, 10000, NULL),
-	('drained', 'inbox/billing/orders', 'drain', 1, 1798476476940, 600000, NULL),
-	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798476476940, 600000, NULL),
-	('drained', 'inbox/sagas/replies', 'drain', 1, 1798476476940, 600000, NULL),
-	('drained', 'saga/checkout', 'drain', 1, 1798476476940, 600000, NULL),
-	('drained', 'saga/child', 'drain', 1, 1798476476940, 600000, NULL),
-	('inbox/billing/orders', '0', 'host:22510:11:782ac782-11b5', 2, 1798476487645, 10000, NULL),
-	('inbox/billing/orders', '1', 'host:22510:11:782ac782-11b5', 2, 1798476487645, 10000, NULL),
-	('inbox/billing/orders', '2', 'host:22510:11:782ac782-11b5', 2, 1798476487645, 10000, NULL),
-	('inbox/billing/orders', '5', 'host:22510:11:782ac782-11b5', 2, 1798476487645, 10000, NULL),
-	('inbox/billing/orders', '6', 'host:22510:11:782ac782-11b5', 2, 1798476487645, 10000, NULL),
-	('inbox/billing/orders', '7', 'host:22510:11:782ac782-11b5', 2, 1798476487645, 10000, NULL),
-	('inbox/sagas/replies', '0', 'host:22510:13:782ac782-11b5', 2, 1798476487712, 10000, NULL),
-	('inbox/sagas/replies', '1', 'host:22510:13:782ac782-11b5', 2, 1798476487712, 10000, NULL),
-	('inbox/sagas/replies', '2', 'host:22510:13:782ac782-11b5', 2, 1798476487712, 10000, NULL),
-	('inbox/sagas/replies', '3', 'host:22510:13:782ac782-11b5', 2, 1798476487712, 10000, NULL),
-	('inbox/sagas/replies', '4', 'host:22510:13:782ac782-11b5', 2, 1798476487712, 10000, NULL),
-	('inbox/sagas/replies', '5', 'host:22510:13:782ac782-11b5', 2, 1798476487712, 10000, NULL),
-	('inbox/sagas/replies', '6', 'host:22510:13:782ac782-11b5', 2, 1798476487712, 10000, NULL),
-	('inbox/sagas/replies', '7', 'host:22510:13:782ac782-11b5', 2, 1798476487712, 10000, NULL),
-	('inbox/kitchen/tickets', '0', 'host:22510:12:782ac782-11b5', 2, 1798476487713, 10000, NULL),
-	('inbox/kitchen/tickets', '1', 'host:22510:12:782ac782-11b5', 2, 1798476487713, 10000, NULL),
-	('inbox/kitchen/tickets', '2', 'host:22510:12:782ac782-11b5', 2, 1798476487713, 10000, NULL),
-	('saga-runners/members', 'host:22510:9:782ac782-11b5', 'host:22510:9:782ac782-11b5', 1, 1798476487506, 10000, NULL),
-	('inbox/kitchen/tickets', '3', 'host:22510:12:782ac782-11b5', 2, 1798476487713, 10000, NULL),
-	('inbox/kitchen/tickets', '4', 'host:22510:12:782ac782-11b5', 2, 1798476487713, 10000, NULL),
-	('inbox/kitchen/tickets', '5', 'host:22510:12:782ac782-11b5', 2, 1798476487713, 10000, NULL),
-	('inbox/kitchen/tickets', '6', 'host:22510:12:782ac782-11b5', 2, 1798476487713, 10000, NULL),
-	('inbox/kitchen/tickets', '7', 'host:22510:12:782ac782-11b5', 2, 1798476487713, 10000, NULL),
-	('drained', 'saga/index', 'drain', 1, 1798476476940, 600000, NULL),
-	('drained', 'saga/report', 'drain', 1, 1798476476940, 600000, NULL),
-	('drained', 'schedule/report', 'drain', 1, 1798476476940, 600000, NULL),
-	('outbox/default/members', 'host:22510:10:782ac782-11b5', 'host:22510:10:782ac782-11b5', 1, 1798476487568, 10000, NULL),
-	('inbox/billing/orders/members', 'host:22510:11:782ac782-11b5', 'host:22510:11:782ac782-11b5', 1, 1798476487580, 10000, NULL),
-	('inbox/kitchen/tickets/members', 'host:22510:12:782ac782-11b5', 'host:22510:12:782ac782-11b5', 1, 1798476487595, 10000, NULL),
-	('inbox/billing/orders', '3', 'host:22510:11:782ac782-11b5', 2, 1798476487645, 10000, NULL),
-	('inbox/billing/orders', '4', 'host:22510:11:782ac782-11b5', 2, 1798476487645, 10000, NULL),
-	('outbox/default', 'mover', 'host:22510:10:782ac782-11b5', 1, 1798476487662, 10000, NULL),
-	('inbox/sagas/replies/members', 'host:22510:13:782ac782-11b5', 'host:22510:13:782ac782-11b5', 1, 1798476487602, 10000, NULL);
+	('drained', 'inbox/mail/orders', 'drain', 1, 1798477631361, 600000, NULL),
+	('drained', 'outbox/default', 'drain', 1, 1798477631361, 600000, NULL),
+	('inbox/sagas/replies/members', 'host:10313:13:936fb48c-1b80', 'host:10313:13:936fb48c-1b80', 1, 1798477644709, 10000, NULL),
+	('inbox/mail/orders', '2', 'host:10313:2:936fb48c-1b80', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '1', 'host:10313:2:936fb48c-1b80', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '0', 'host:10313:2:936fb48c-1b80', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '4', 'host:10313:2:936fb48c-1b80', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '3', 'host:10313:2:936fb48c-1b80', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '6', 'host:10313:2:936fb48c-1b80', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '5', 'host:10313:2:936fb48c-1b80', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '7', 'host:10313:2:936fb48c-1b80', 1, 0, 10000, NULL),
+	('inbox/kitchen/tickets', '0', 'host:10313:12:936fb48c-1b80', 2, 1798477644790, 10000, NULL),
+	('outbox/default/members', 'host:10313:10:936fb48c-1b80', 'host:10313:10:936fb48c-1b80', 1, 1798477644511, 10000, NULL),
+	('inbox/billing/orders/members', 'host:10313:11:936fb48c-1b80', 'host:10313:11:936fb48c-1b80', 1, 1798477644533, 10000, NULL),
+	('outbox/default', 'mover', 'host:10313:10:936fb48c-1b80', 1, 1798477644616, 10000, NULL),
+	('inbox/kitchen/tickets/members', 'host:10313:12:936fb48c-1b80', 'host:10313:12:936fb48c-1b80', 1, 1798477644653, 10000, NULL),
+	('inbox/billing/orders', '0', 'host:10313:11:936fb48c-1b80', 2, 1798477644694, 10000, NULL),
+	('inbox/billing/orders', '1', 'host:10313:11:936fb48c-1b80', 2, 1798477644694, 10000, NULL),
+	('inbox/billing/orders', '2', 'host:10313:11:936fb48c-1b80', 2, 1798477644694, 10000, NULL),
+	('inbox/billing/orders', '3', 'host:10313:11:936fb48c-1b80', 2, 1798477644694, 10000, NULL),
+	('inbox/billing/orders', '4', 'host:10313:11:936fb48c-1b80', 2, 1798477644694, 10000, NULL),
+	('inbox/billing/orders', '5', 'host:10313:11:936fb48c-1b80', 2, 1798477644694, 10000, NULL),
+	('inbox/billing/orders', '6', 'host:10313:11:936fb48c-1b80', 2, 1798477644694, 10000, NULL),
+	('inbox/billing/orders', '7', 'host:10313:11:936fb48c-1b80', 2, 1798477644694, 10000, NULL),
+	('drained', 'inbox/billing/orders', 'drain', 1, 1798477634062, 600000, NULL),
+	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798477634062, 600000, NULL),
+	('drained', 'inbox/sagas/replies', 'drain', 1, 1798477634062, 600000, NULL),
+	('drained', 'saga/checkout', 'drain', 1, 1798477634062, 600000, NULL),
+	('drained', 'saga/child', 'drain', 1, 1798477634063, 600000, NULL),
+	('drained', 'saga/index', 'drain', 1, 1798477634063, 600000, NULL),
+	('drained', 'saga/report', 'drain', 1, 1798477634063, 600000, NULL),
+	('drained', 'schedule/report', 'drain', 1, 1798477634063, 600000, NULL),
+	('saga-runners/members', 'host:10313:9:936fb48c-1b80', 'host:10313:9:936fb48c-1b80', 1, 1798477644575, 10000, 'dacdc4e6-c0d0-42e3-9854-f4fd0ec54d88'),
+	('inbox/kitchen/tickets', '1', 'host:10313:12:936fb48c-1b80', 2, 1798477644790, 10000, NULL),
+	('inbox/kitchen/tickets', '2', 'host:10313:12:936fb48c-1b80', 2, 1798477644790, 10000, NULL),
+	('inbox/kitchen/tickets', '3', 'host:10313:12:936fb48c-1b80', 2, 1798477644790, 10000, NULL),
+	('inbox/kitchen/tickets', '4', 'host:10313:12:936fb48c-1b80', 2, 1798477644790, 10000, NULL),
+	('inbox/kitchen/tickets', '5', 'host:10313:12:936fb48c-1b80', 2, 1798477644790, 10000, NULL),
+	('inbox/kitchen/tickets', '6', 'host:10313:12:936fb48c-1b80', 2, 1798477644790, 10000, NULL),
+	('inbox/kitchen/tickets', '7', 'host:10313:12:936fb48c-1b80', 2, 1798477644790, 10000, NULL),
+	('inbox/sagas/replies', '0', 'host:10313:13:936fb48c-1b80', 2, 1798477644812, 10000, NULL),
+	('inbox/sagas/replies', '1', 'host:10313:13:936fb48c-1b80', 2, 1798477644812, 10000, NULL),
+	('inbox/sagas/replies', '2', 'host:10313:13:936fb48c-1b80', 2, 1798477644812, 10000, NULL),
+	('inbox/sagas/replies', '3', 'host:10313:13:936fb48c-1b80', 2, 1798477644812, 10000, NULL),
+	('inbox/sagas/replies', '4', 'host:10313:13:936fb48c-1b80', 2, 1798477644812, 10000, NULL),
+	('inbox/sagas/replies', '5', 'host:10313:13:936fb48c-1b80', 2, 1798477644812, 10000, NULL),
+	('inbox/sagas/replies', '6', 'host:10313:13:936fb48c-1b80', 2, 1798477644812, 10000, NULL),
+	('inbox/sagas/replies', '7', 'host:10313:13:936fb48c-1b80', 2, 1798477644812, 10000, NULL);
 INSERT INTO holdfast.holdfast_lock VALUES
-	('import', 1798476477347000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:22510:8:782ac782-11b5/1", "leftMs": 5000}]', 1798476477347);
+	('import', 1798477634382000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:10313:8:936fb48c-1b80/1", "leftMs": 5000}]', 1798477634382);
 INSERT INTO holdfast.holdfast_outbox VALUES
-	('replica', 6, 0, 7, 1798476478446, NULL, 'a1177ce5-6a6e-4a50-a5a1-12cbc5c95a96', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2bd8d37cc-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798476478408001]],"alive":[["berlin",1798476478408001,{"at":"01a2bd8d37cc-0000-berlin","value":"soup"}]]}}', NULL),
-	('default', 9, 1, 8, 1798476478451, NULL, '15f6bd89-3bf0-461a-bd1c-aa7e287758c5', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
+	('replica', 6, 0, 7, 1798477635310, NULL, '846dac11-a810-4d75-9569-e73bf8b0fc01', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2bd9edec1-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798477635262001]],"alive":[["berlin",1798477635262001,{"at":"01a2bd9edec1-0000-berlin","value":"soup"}]]}}', NULL),
+	('default', 9, 1, 8, 1798477635311, NULL, '5e171b8f-4338-402d-a19e-58277a6477a2', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_outbox_floor VALUES
-	('default', 3, '1798476471.50237 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
+	('default', 2, '1798477629.57558 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
 INSERT INTO holdfast.holdfast_outbox_later VALUES
-	(1, 'default', 13, 1798562874171, 1798476474171, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
+	(1, 'default', 13, 1798564031628, 1798477631629, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_queue_group VALUES
-	(99857965984258, 'orders', 'mail', 8),
-	(21860488902662, 'orders', 'billing', 8),
-	(63247428388787, 'tickets', 'kitchen', 8),
-	(93897128244461, 'replies', 'sagas', 8);
+	(140027585259468, 'orders', 'mail', 8),
+	(71338750426137, 'orders', 'billing', 8),
+	(95133862239291, 'tickets', 'kitchen', 8),
+	(106104614966421, 'replies', 'sagas', 8);
 INSERT INTO holdfast.holdfast_queue_head VALUES
 	(1, 6, NULL);
 INSERT INTO holdfast.holdfast_queue_message VALUES
-	(0, 1798476474140, 1798476474544, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
-	(1, 1798476474143, 1798476474544, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
-	(2, 1798476474154, 1798476474544, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
-	(3, 1798476474156, 1798476474544, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
-	(4, 1798476475685, 1798476476119, 11, 0, 'tickets', 'asking~1v81g5pes7/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~1v81g5pes7","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
-	(5, 1798476475685, 1798476476119, 15, 0, 'tickets', 'cancelled~2p9e2zp3ho/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~2p9e2zp3ho","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+	(0, 1798477631585, 1798477631930, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
+	(1, 1798477631599, 1798477631930, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
+	(2, 1798477631612, 1798477631930, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
+	(3, 1798477631619, 1798477631930, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
+	(4, 1798477632793, 1798477632820, 11, 0, 'tickets', 'asking~1sjpxq0ox2/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~1sjpxq0ox2","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
+	(5, 1798477632793, 1798477632820, 15, 0, 'tickets', 'cancelled~b9terh5q0/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~b9terh5q0","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 INSERT INTO holdfast.holdfast_queue_pending VALUES
-	(99857965984258, 0, 1798476474544, 5),
-	(99857965984258, 1, 1798476474544, 7),
-	(99857965984258, 2, 1798476474544, 1),
-	(99857965984258, 3, 1798476474544, 1);
+	(140027585259468, 0, 1798477631930, 5),
+	(140027585259468, 1, 1798477631930, 7),
+	(140027585259468, 2, 1798477631930, 1),
+	(140027585259468, 3, 1798477631930, 1);
 INSERT INTO holdfast.holdfast_queue_topic VALUES
 	('orders', 0, 0),
 	('tickets', 0, 0),
@@ -788,76 +814,76 @@ INSERT INTO holdfast.holdfast_queue_topic VALUES
 INSERT INTO holdfast.holdfast_replica_member VALUES
 	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_replica_record VALUES
-	('cart', 'ada', '[["berlin",1798476478408001]]', '[["berlin",1798476478408001,{"at":"01a2bd8d37cc-0000-berlin","value":"soup"}]]', 0, 20686664205384, 212242004101401, 1798476478417, 0);
+	('cart', 'ada', '[["berlin",1798477635262001]]', '[["berlin",1798477635262001,{"at":"01a2bd9edec1-0000-berlin","value":"soup"}]]', 0, 20686664205384, 58488522654890, 1798477635279, 0);
 INSERT INTO holdfast.holdfast_saga VALUES
-	(216992549355822, 1798476474288, NULL, NULL, 315360000000, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798562874288, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(241133848944777, 1798476474305, NULL, NULL, 2592000000, 0, 0, '19b1da0f-3f54-48b6-8a67-7edf3de1bc15', 'index', NULL, NULL, '', 'page', NULL, 'hBSe1SrjMv-5LVbU', '"last"', NULL, NULL, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798562874313, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(27373430182084, 1798476474225, NULL, NULL, 315360000000, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:22510:3:782ac782-11b5', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(259835860558494, 1798476474212, NULL, NULL, 315360000000, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:22510:3:782ac782-11b5', NULL, NULL, 'running', NULL, 'saga "parent/child"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(238716729345435, 1798476474197, NULL, NULL, 315360000000, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798562875458, 1, 'host:22510:3:782ac782-11b5', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(72527642448158, 1798476474236, NULL, NULL, 315360000000, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:22510:3:782ac782-11b5', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(189644430937111, 1798476474250, NULL, NULL, 315360000000, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:22510:3:782ac782-11b5', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(274383594342636, 1798476474256, NULL, NULL, 315360000000, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:22510:3:782ac782-11b5', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(225046059127311, 1798476475454, NULL, 259835860558494, 315360000000, 0, 0, 'parent/child', 'child', 'parent', NULL, NULL, NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798562875918, 1, 'host:22510:3:782ac782-11b5', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(277452884197104, 1798476474187, NULL, NULL, 315360000000, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:22510:3:782ac782-11b5', NULL, 1798476476208, 'completed', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(198117123925207, 1798476474286, NULL, NULL, 315360000000, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:22510:3:782ac782-11b5', NULL, NULL, 'stuck', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(185961013003458, 1798476474270, NULL, NULL, 315360000000, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798538561682, 2, 'host:22510:9:782ac782-11b5', NULL, NULL, 'running', NULL, 'retry of do "charge"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(66018687826234, 1798476474276, NULL, NULL, 315360000000, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798545440316, 2, 'host:22510:9:782ac782-11b5', NULL, NULL, 'compensating', NULL, 'retry of compensate "reserve"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(245330466495410, 1798476478351, NULL, NULL, 315360000000, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798476478351, 1, 'host:22510:9:782ac782-11b5', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(85882657399306, 1798476478427, NULL, NULL, 315360000000, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798476478427, 1, 'host:22510:9:782ac782-11b5', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT);
+	(148705082209847, 1798477631726, NULL, NULL, 315360000000, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798564031726, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(199487042334803, 1798477631741, NULL, NULL, 2592000000, 0, 0, '3a548dcb-2fee-4f77-8df4-c1c8eba64374', 'index', NULL, NULL, '', 'page', NULL, 'hBSe1SrjMv-5LVbU', '"last"', NULL, NULL, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798564031760, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(213363607580424, 1798477631651, NULL, NULL, 315360000000, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798564032518, 1, 'host:10313:3:936fb48c-1b80', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(181038063210911, 1798477631667, NULL, NULL, 315360000000, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:10313:3:936fb48c-1b80', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(134984751891147, 1798477631676, NULL, NULL, 315360000000, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:10313:3:936fb48c-1b80', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(182096411839526, 1798477631679, NULL, NULL, 315360000000, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:10313:3:936fb48c-1b80', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(31801505823288, 1798477631695, NULL, NULL, 315360000000, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:10313:3:936fb48c-1b80', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(219916632724452, 1798477631663, NULL, NULL, 315360000000, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:10313:3:936fb48c-1b80', NULL, NULL, 'running', NULL, 'saga "parent/child"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(113388336549509, 1798477631643, NULL, NULL, 315360000000, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:10313:3:936fb48c-1b80', NULL, 1798477633090, 'completed', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(100796215807380, 1798477632631, NULL, 219916632724452, 315360000000, 0, 0, 'parent/child', 'child', 'parent', NULL, NULL, NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798564033082, 1, 'host:10313:3:936fb48c-1b80', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(270604462722670, 1798477631719, NULL, NULL, 315360000000, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:10313:3:936fb48c-1b80', NULL, NULL, 'stuck', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(248856807498459, 1798477631700, NULL, NULL, 315360000000, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798477634650, 2, 'host:10313:9:936fb48c-1b80', 1, NULL, 'running', NULL, 'retry of do "charge"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(41450464979107, 1798477631710, NULL, NULL, 315360000000, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798477634650, 2, 'host:10313:9:936fb48c-1b80', 1, NULL, 'compensating', NULL, 'retry of compensate "reserve"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(44620061544309, 1798477635186, NULL, NULL, 315360000000, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798477635186, 1, 'host:10313:9:936fb48c-1b80', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(42882199275386, 1798477635293, NULL, NULL, 315360000000, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798477635293, 1, 'host:10313:9:936fb48c-1b80', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT);
 INSERT INTO holdfast.holdfast_saga_call VALUES
-	(259835860558494, 1798476474974, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798476475061, NULL),
-	(277452884197104, 1798476474974, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798476475070, NULL),
-	(238716729345435, 1798476474974, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798476475071, NULL),
-	(27373430182084, 1798476474975, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798476475077, NULL),
-	(274383594342636, 1798476474975, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798476475246, NULL),
-	(72527642448158, 1798476474975, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798476475244, NULL),
-	(189644430937111, 1798476474975, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798476475245, NULL),
-	(259835860558494, 1798476475100, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798476475193, NULL),
-	(277452884197104, 1798476475131, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798476475193, NULL),
-	(27373430182084, 1798476475140, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798476475193, NULL),
-	(259835860558494, 1798476475241, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(238716729345435, 1798476475270, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798476475457, NULL),
-	(72527642448158, 1798476475305, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798476475474, NULL),
-	(189644430937111, 1798476475320, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798476475474, NULL),
-	(274383594342636, 1798476475322, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798476475474, NULL),
-	(238716729345435, 1798476475458, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798562875458, 1798476475458, NULL),
-	(189644430937111, 1798476475487, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL),
-	(274383594342636, 1798476475487, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL),
-	(185961013003458, 1798476474975, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798476475527, NULL),
-	(185961013003458, 1798476475570, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798476475949}', 1798538561682, NULL, NULL),
-	(225046059127311, 1798476475918, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798562875918, 1798476475918, NULL),
-	(66018687826234, 1798476475926, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798476476005, NULL),
-	(198117123925207, 1798476475939, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798476476005, NULL),
-	(66018687826234, 1798476476006, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798476476006, NULL),
-	(198117123925207, 1798476476007, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798476476007, NULL),
-	(198117123925207, 1798476474975, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798476475884, NULL),
-	(277452884197104, 1798476475241, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, 1798476476179, NULL),
-	(66018687826234, 1798476474975, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798476476284}', 1798545440316, 1798476475883, NULL),
-	(245330466495410, 1798476478352, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798476478375, NULL),
-	(245330466495410, 1798476478385, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
+	(113388336549509, 1798477632227, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798477632315, NULL),
+	(213363607580424, 1798477632227, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798477632299, NULL),
+	(181038063210911, 1798477632227, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798477632326, NULL),
+	(219916632724452, 1798477632227, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798477632341, NULL),
+	(134984751891147, 1798477632227, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798477632456, NULL),
+	(31801505823288, 1798477632227, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798477632471, NULL),
+	(182096411839526, 1798477632227, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798477632470, NULL),
+	(248856807498459, 1798477632227, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798477632483, NULL),
+	(113388336549509, 1798477632377, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798477632504, NULL),
+	(213363607580424, 1798477632380, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798477632504, NULL),
+	(181038063210911, 1798477632405, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798477632504, NULL),
+	(219916632724452, 1798477632408, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798477632504, NULL),
+	(213363607580424, 1798477632518, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798564032518, 1798477632518, NULL),
+	(219916632724452, 1798477632520, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(134984751891147, 1798477632548, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798477632639, NULL),
+	(182096411839526, 1798477632550, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798477632639, NULL),
+	(41450464979107, 1798477632700, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798477632852, NULL),
+	(270604462722670, 1798477632702, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798477632852, NULL),
+	(248856807498459, 1798477632557, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798477632625}', 1798522076120, NULL, NULL),
+	(31801505823288, 1798477632556, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798477632639, NULL),
+	(41450464979107, 1798477632227, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798477633219}', 1798551688600, 1798477632605, NULL),
+	(44620061544309, 1798477635188, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798477635217, NULL),
+	(44620061544309, 1798477635222, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(270604462722670, 1798477632227, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798477632611, NULL),
+	(182096411839526, 1798477632644, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL),
+	(31801505823288, 1798477632644, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL),
+	(41450464979107, 1798477632853, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798477632853, NULL),
+	(270604462722670, 1798477632853, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798477632853, NULL),
+	(113388336549509, 1798477632520, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, 1798477633050, NULL),
+	(100796215807380, 1798477633082, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798564033082, 1798477633082, NULL);
 INSERT INTO holdfast.holdfast_saga_runner VALUES
 	('checkout', ''),
 	('child', ''),
 	('index', ''),
 	('report', ''),
-	('checkout', 'host:22510:9:782ac782-11b5'),
-	('child', 'host:22510:9:782ac782-11b5'),
-	('index', 'host:22510:9:782ac782-11b5'),
-	('report', 'host:22510:9:782ac782-11b5');
+	('checkout', 'host:10313:9:936fb48c-1b80'),
+	('child', 'host:10313:9:936fb48c-1b80'),
+	('index', 'host:10313:9:936fb48c-1b80'),
+	('report', 'host:10313:9:936fb48c-1b80');
 INSERT INTO holdfast.holdfast_saga_schedule VALUES
-	('report', 1798476474509, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:22510:9:782ac782-11b5","isFunction":true}]', NULL, NULL);
+	('report', 1798477631938, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:10313:9:936fb48c-1b80","isFunction":true}]', NULL, NULL);
 INSERT INTO holdfast.holdfast_saga_signal VALUES
-	(1798476478430545, 'signalled', 72527642448158, 'checkout', 'approved', '4cca96a4-3f0f-4c46-99da-3a7c8cc4d7fd', 'null', 1798476478431, NULL),
-	(1798476478443037, 'cancelled', 274383594342636, 'checkout', '/cancel', '14747d6a-bef1-4eaf-885c-95fa543fe2aa', NULL, 1798476478443, NULL);
+	(1798477635295357, 'signalled', 134984751891147, 'checkout', 'approved', '6b10307d-7e8c-40ca-8f40-8a3ae123598c', 'null', 1798477635295, NULL),
+	(1798477635303378, 'cancelled', 31801505823288, 'checkout', '/cancel', '355f5bbd-615e-4ff4-a52e-e8e94085d4b5', NULL, 1798477635303, NULL);
 INSERT INTO holdfast.holdfast_schema VALUES
 	(1, 1, 1);
 INSERT INTO public.effect VALUES
 	('request', ''),
-	('parent reserve', ''),
-	('completed reserve', ''),
 	('sleeping reserve', ''),
+	('completed reserve', ''),
 	('waiting reserve', ''),
+	('parent reserve', ''),
 	('signalled reserve', ''),
 	('asking reserve', ''),
 	('cancelled reserve', ''),
@@ -866,11 +892,11 @@ INSERT INTO public.effect VALUES
 	('stuck reserve', ''),
 	('completed ship', ''),
 	('billing handled', ''),
-	('asking cook', '["replies","asking~1v81g5pes7","cook"]'),
-	('cancelled cook', '["replies","cancelled~2p9e2zp3ho","cook"]'),
+	('cancelled cook', '["replies","cancelled~b9terh5q0","cook"]'),
+	('asking cook', '["replies","asking~1sjpxq0ox2","cook"]'),
 	('crashed reserve', ''),
-	('given', '{"key":"95d90819-3950-86bf-92e3-a732f33f75b0","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NDc2NDc4NDA4MDAxXV0","id":"7825488622542424286","token":"1798476477347000"}');
-SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798476471518795, true);
+	('given', '{"key":"cbe7e380-f8e0-8d8e-bf5d-a679c592140e","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NDc3NjM1MjYyMDAxXV0","id":"7825488622542424286","token":"1798477634382000"}');
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798477629592005, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_later_id_seq', 1, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_sequence_seq', 8, true);
 ALTER TABLE ONLY holdfast.holdfast_audit
@@ -937,6 +963,8 @@ ALTER TABLE ONLY holdfast.holdfast_saga_flow
     ADD CONSTRAINT holdfast_saga_flow_pkey PRIMARY KEY (flow_key);
 ALTER TABLE ONLY holdfast.holdfast_saga
     ADD CONSTRAINT holdfast_saga_pkey PRIMARY KEY (id);
+ALTER TABLE ONLY holdfast.holdfast_saga_request
+    ADD CONSTRAINT holdfast_saga_request_pkey PRIMARY KEY (request_id);
 ALTER TABLE ONLY holdfast.holdfast_saga_runner
     ADD CONSTRAINT holdfast_saga_runner_pkey PRIMARY KEY (name, owner);
 ALTER TABLE ONLY holdfast.holdfast_saga_schedule
@@ -991,6 +1019,8 @@ CREATE INDEX holdfast_saga_flow_key ON holdfast.holdfast_saga USING btree (name,
 CREATE INDEX holdfast_saga_interrupted ON holdfast.holdfast_saga USING btree (name) WHERE (interruptions >= 3);
 CREATE INDEX holdfast_saga_limited ON holdfast.holdfast_saga USING btree (name, urgency, flow_key, poll_at_ms) WHERE ((poll_at_ms IS NOT NULL) AND (flow_key IS NOT NULL));
 CREATE INDEX holdfast_saga_poll ON holdfast.holdfast_saga USING btree (name, poll_at_ms) WHERE ((poll_at_ms IS NOT NULL) AND (urgency >= 0));
+CREATE INDEX holdfast_saga_request_id ON holdfast.holdfast_saga_request USING btree (COALESCE(id, request_id));
+CREATE INDEX holdfast_saga_request_order ON holdfast.holdfast_saga_request USING btree (name, number);
 CREATE INDEX holdfast_saga_runner_owner ON holdfast.holdfast_saga_runner USING btree (owner);
 CREATE INDEX holdfast_saga_signal_order ON holdfast.holdfast_saga_signal USING btree (incarnation, number);
 CREATE INDEX holdfast_saga_signal_unread ON holdfast.holdfast_saga_signal USING btree (unread_in, number) WHERE (unread_in IS NOT NULL);

@@ -1,14 +1,18 @@
 """Holdfast's guarantees in the database transaction of a Python service. `aio` has the asynchronous API."""
 
-from . import _fence, _inbox, _migrate, _outbox
+from . import _fence, _inbox, _migrate, _once, _outbox, _starts
 from ._barrier import StepCall, StepContext, StepOutcome, StepPhase
 from ._connect import blocking
 from ._http import Service
 from ._inbox import Event
+from ._starts import Step, Tcc
 from ._types import Connection, Json
 from ._versions import next_version
 from .errors import (
+    DataErasedError,
+    HandlerMissingError,
     HoldfastError,
+    IdempotencyKeyReusedError,
     InvalidArgumentError,
     InvalidEventError,
     LockLostError,
@@ -33,6 +37,9 @@ from .errors import (
 )
 
 publish = blocking(_outbox.publish)
+submit = blocking(_starts.submit)
+start_saga = blocking(_starts.start_saga)
+once = blocking(_once.once)
 handle = blocking(_inbox.handle)
 prune_handled = blocking(_inbox.prune_handled)
 check_fence = blocking(_fence.check_fence)
@@ -40,8 +47,11 @@ migrate = blocking(_migrate.migrate)
 
 __all__ = [
     "Connection",
+    "DataErasedError",
     "Event",
+    "HandlerMissingError",
     "HoldfastError",
+    "IdempotencyKeyReusedError",
     "InvalidArgumentError",
     "InvalidEventError",
     "Json",
@@ -57,12 +67,14 @@ __all__ = [
     "Service",
     "StaleFenceError",
     "StatementError",
+    "Step",
     "StepCall",
     "StepContext",
     "StepOrderError",
     "StepOutcome",
     "StepPhase",
     "StepRefusedError",
+    "Tcc",
     "TransactionConflictError",
     "TransactionStateError",
     "UnauthorizedError",
@@ -73,6 +85,9 @@ __all__ = [
     "handle",
     "migrate",
     "next_version",
+    "once",
     "prune_handled",
     "publish",
+    "start_saga",
+    "submit",
 ]

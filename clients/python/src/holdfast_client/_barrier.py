@@ -10,6 +10,7 @@ marker, a delayed `do` could take effect after its `compensate` had found nothin
 from __future__ import annotations
 
 import json
+import logging
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Literal
@@ -19,7 +20,7 @@ from ._coroutines import finish
 from ._database import Database
 from ._driver_errors import store_error
 from ._json import encode_json
-from .errors import StepOrderError, StepRefusedError, error_of
+from .errors import InvalidArgumentError, StepOrderError, StepRefusedError, error_of
 
 StepPhase = Literal["do", "compensate", "try", "confirm", "cancel"]
 
@@ -102,6 +103,7 @@ class Barrier:
                 result = await finish(work(verdict), db.is_async)
                 return StepOutcome("done", await self._store_result(call, result))
         except StepRefusedError as refusal:
+            refusal.details = _sendable_details(refusal)
             if verdict is None or call.phase not in ("do", "try"):
                 raise
             # The rollback released the lock on the saga's row, so a duplicate call may have succeeded since
@@ -199,6 +201,20 @@ def _decide(call: StepCall, is_first: bool, found: Mapping[str, str | None]) -> 
         if not has_effect:
             return StepOutcome("nothing")
     return StepContext(call.saga, call.step, phase, call.epoch, json.loads(forward))
+
+
+def _sendable_details(refusal: StepRefusedError) -> dict[str, Any]:
+    """A refusal is a decision, and must reach the saga whatever its details are. A Decimal becomes text."""
+    try:
+        details: dict[str, Any] = json.loads(json.dumps(refusal.details, default=str))
+        whole = {"reason": refusal.reason, "message": str(refusal.message), "details": details}
+        encode_json("refusal of a step", whole, _REFUSAL_LIMIT_BYTES)
+    except (TypeError, ValueError, RecursionError, InvalidArgumentError):
+        logging.getLogger("holdfast").exception(
+            "cannot send the details of a refusal; sending it without them"
+        )
+        return {}
+    return details
 
 
 def _encode_refusal(refusal: StepRefusedError) -> str:

@@ -9,13 +9,14 @@ import random
 import re
 import time
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any, Literal, NamedTuple, TypeVar
 
-from ._checks import check, is_count, is_name
+from ._checks import TEN_YEARS_MS, check, is_count, is_name
 from ._connections import Connections
 from ._coroutines import sleep
 from ._json import encode_json, payload_invalid
+from ._starts import INPUT_LIMIT_BYTES, Step, Tcc, declare
 from ._types import Json
 from .errors import SagaFailedError, SagaPendingError, SagaStuckError, UnavailableError
 
@@ -23,32 +24,9 @@ T = TypeVar("T")
 
 DURATION_MAX_MS = 3_600_000
 _WAIT_MS = 20_000
-_VALUE_LIMIT_BYTES = 1_048_576
 _BASE62 = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
 _PREFIX = "[A-Za-z][A-Za-z0-9]{0,15}"
 _log = logging.getLogger("holdfast")
-
-
-@dataclass(frozen=True)
-class Step:
-    """Calls an action of a service in holdfast.json. If a later step fails, its compensation runs.
-
-    Pass `compensate=False` for an action without one. Its effect then stays, so put it last.
-    """
-
-    service: str
-    action: str
-    input: Json = None
-    compensate: bool = field(default=True, kw_only=True)
-
-
-@dataclass(frozen=True)
-class Tcc:
-    """Calls the try of an action. After the last step it is confirmed, and after a failure cancelled."""
-
-    service: str
-    action: str
-    input: Json = None
 
 
 @dataclass(frozen=True)
@@ -84,30 +62,36 @@ class Calls:
         """Returns whether the server can use its store and its lock engine."""
         return bool(await self.call("health"))
 
-    async def submit(self, steps: Sequence[Step | Tcc], *, id: str) -> None:
+    async def submit(
+        self,
+        steps: Sequence[Step | Tcc],
+        *,
+        id: str,
+        timeout_ms: int | None = None,
+        publish_to: str | None = None,
+    ) -> None:
         """Starts a distributed transaction. Its steps run in order, and are compensated if one fails.
 
         Repeating it with the same `id` is harmless. Raises SagaIdTakenError if that id has other steps.
+        The options are those of `holdfast_client.submit`, which starts it together with your own writes.
         """
-        check("submit", all(isinstance(step, (Step, Tcc)) for step in steps) or "pass a list of Step or Tcc")
-        declared = [
-            {
-                "service": step.service,
-                "action": step.action,
-                "input": step.input,
-                "kind": "tcc" if isinstance(step, Tcc) else "compensated" if step.compensate else "final",
-            }
-            for step in steps
-        ]
-        await self.start_saga("transaction", {"steps": declared}, id=id)
+        await self.start_saga("transaction", declare(steps, publish_to), id=id, timeout_ms=timeout_ms)
 
     async def run(
-        self, steps: Sequence[Step | Tcc], *, id: str, wait_timeout_ms: int = _WAIT_MS
+        self,
+        steps: Sequence[Step | Tcc],
+        *,
+        id: str,
+        timeout_ms: int | None = None,
+        publish_to: str | None = None,
+        wait_timeout_ms: int = _WAIT_MS,
     ) -> list[Any]:
         """Calls `submit` and `result`, with retries, and returns the result of each step."""
         check("run", is_count("wait_timeout_ms", wait_timeout_ms, 0, DURATION_MAX_MS))
         deadline = time.monotonic() + wait_timeout_ms / 1_000
-        await self.retrying(deadline, lambda: self.submit(steps, id=id))
+        await self.retrying(
+            deadline, lambda: self.submit(steps, id=id, timeout_ms=timeout_ms, publish_to=publish_to)
+        )
         results: list[Any] = await self.result(id, wait_timeout_ms=ms_until(deadline))
         return results
 
@@ -143,14 +127,21 @@ class Calls:
                 raise pending
             await self._pause(0.25, deadline)  # a crowded server answers without waiting
 
-    async def start_saga(self, name: str, input: Json = None, *, id: str | None = None) -> str:
+    async def start_saga(
+        self, name: str, input: Json = None, *, id: str | None = None, timeout_ms: int | None = None
+    ) -> str:
         """Starts a saga that a TypeScript process offers with `serveThrift`, and returns the saga's id.
 
         The call is idempotent by `id`. Omit `id` if and only if the saga has `debounce`.
         """
-        check("start_saga", is_name("name", name, 150), id is None or is_name("id", id, 380))
-        text = encode_json("input", input, _VALUE_LIMIT_BYTES)
-        return str(await self.call("startSaga", name=name, id=id, inputJson=text))
+        check(
+            "start_saga",
+            is_name("name", name, 150),
+            id is None or is_name("id", id, 380),
+            timeout_ms is None or is_count("timeout_ms", timeout_ms, 1, TEN_YEARS_MS),
+        )
+        text = encode_json("input", input, INPUT_LIMIT_BYTES)
+        return str(await self.call("startSaga", name=name, id=id, inputJson=text, timeoutMs=timeout_ms))
 
     async def read_saga(self, id: str, *, wait_timeout_ms: int = 0) -> Saga:
         """Returns the state of a saga. First waits up to `wait_timeout_ms` for it to end or become stuck."""
@@ -173,8 +164,16 @@ class Calls:
             is_name("name", name, 600),
             signal_id is None or is_name("signal_id", signal_id, 400),
         )
-        text = encode_json("payload", payload, _VALUE_LIMIT_BYTES)
+        text = encode_json("payload", payload, INPUT_LIMIT_BYTES)
         return bool(await self.call("signalSaga", id=id, name=name, signalId=signal_id, payloadJson=text))
+
+    async def cancel(self, id: str) -> bool:
+        """Asks a transaction or a saga to stop and compensate. Returns False if it is too late.
+
+        `result` tells how it has ended. Raises SagaNotFoundError.
+        """
+        check("cancel", is_name("id", id, 500))
+        return bool(await self.call("cancelSaga", id=id))
 
     async def next_ids(self, count: int, *, prefix: str | None = None) -> list[str]:
         """Returns unique ids as 11 characters of base62, or as `PREFIX_…` like `defineIdType`."""

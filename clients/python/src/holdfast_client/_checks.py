@@ -37,6 +37,22 @@ def is_name(name: str, value: object, length_max: int = 200) -> bool | str:
     return length <= length_max or f"{name} must have at most {length_max} characters, got {length}"
 
 
+def is_word(name: str, value: object, length_max: int) -> bool | str:
+    is_valid = (
+        isinstance(value, str) and re.fullmatch(rf"[\w-]{{1,{length_max}}}", value, re.ASCII) is not None
+    )
+    return is_valid or f'{name} must have 1 to {length_max} letters, digits, "_" or "-"'
+
+
+def is_token(value: object, length_min: int) -> bool | str:
+    """An HTTP header cannot carry other characters. The problem never quotes the token."""
+    is_valid = isinstance(value, str) and re.fullmatch(rf"(?! )[ -~]{{{length_min},1000}}(?<! )", value)
+    return bool(is_valid) or (
+        f"token must have {length_min} to 1000 characters of printable ASCII,"
+        " without a line break or a space at an end"
+    )
+
+
 def is_count(name: str, value: object, low: int = 0, high: int = INT64_MAX) -> bool | str:
     return (type(value) is int and low <= value <= high) or f"{name} must be an int from {low} to {high}"
 

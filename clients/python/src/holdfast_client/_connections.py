@@ -8,7 +8,7 @@ import socket
 import ssl
 import threading
 import time
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Sequence
 from contextlib import suppress
 from itertools import count
 from typing import Any, TypeVar
@@ -20,16 +20,24 @@ T = TypeVar("T")
 
 _IDLE_MAX = 16
 _IDLE_SECONDS = 30  # half of the server's default idle timeout
+_CONNECT_SECONDS = 3  # for each server, while another is left to try
+_TRANSPORT_ERRORS = (OSError, EOFError, ValueError, THRIFT.TException)
+
+Address = tuple[str, int]
 
 
 class Connections:
     def __init__(
-        self, host: str, port: int, token: str | None, ssl_context: ssl.SSLContext | None, is_async: bool
+        self,
+        addresses: Sequence[Address],
+        token: str | None,
+        ssl_context: ssl.SSLContext | None,
+        is_async: bool,
     ) -> None:
         self.is_async = is_async
         self.held_locks: set[object] = set()
-        self._host = host
-        self._port = port
+        self._addresses = list(addresses)
+        """In the order in which they are tried."""
         self._token = token
         self._ssl_context = ssl_context
         self._sequences = count(1)
@@ -41,29 +49,49 @@ class Connections:
     async def call(self, name: str, timeout_ms: float, /, **arguments: object) -> Any:
         """Calls a method of the server once, without retries. The timeout includes the time to connect."""
         deadline = time.monotonic() + timeout_ms / 1_000
-        outcome: Outcome = "not-applied"
         # While a lock is held, the last idle connection is reserved for its renewal.
         stream = self._take(may_take_last=name in ("renewLock", "releaseLock") or not self.held_locks)
+        stream = stream or await self._connect(name, deadline)
         try:
-            if stream is None:
-                stream = _AsyncStream() if self.is_async else _BlockingStream()
-                await stream.connect(self._host, self._port, self._ssl_context, deadline)
-                if self._token is not None:
-                    _unwrap(await self._exchange(stream, "authenticate", {"token": self._token}, deadline))
-            outcome = "unknown"
             value = _unwrap(await self._exchange(stream, name, arguments, deadline))
         except BaseException as error:
             # After an interruption, the reply may still come. After some refusals, the server disconnects.
-            if stream is not None:
-                stream.close()
-            if not isinstance(error, (OSError, EOFError, ValueError, THRIFT.TException)):
+            stream.close()
+            if isinstance(error, (*_TRANSPORT_ERRORS, UnavailableError)):
+                self._avoid(stream.address)
+            if not isinstance(error, _TRANSPORT_ERRORS):
                 raise
-            message = (
-                f'{name}: no reply from {self._host}:{self._port}: {error}; does "holdfast serve" run there?'
-            )
-            raise UnavailableError(message, outcome=outcome) from error
+            raise _no_reply(name, {stream.address: error}, "unknown") from error
         self._return(stream)
         return value
+
+    async def _connect(self, name: str, deadline: float) -> _Stream:
+        """Tries each server until one answers. The call has not been sent, so that repeats nothing."""
+        addresses = self._addresses
+        errors: dict[Address, BaseException] = {}
+        for index, address in enumerate(addresses):
+            now, left = time.monotonic(), len(addresses) - index
+            limit = deadline if left == 1 else now + min(_CONNECT_SECONDS, (deadline - now) / left)
+            stream = _AsyncStream() if self.is_async else _BlockingStream()
+            stream.address = address
+            try:
+                await stream.connect(*address, self._ssl_context, limit)
+                # The kernel accepts connections for a frozen server, so only a reply shows that it runs.
+                if self._token is not None or left > 1:
+                    _unwrap(await self._exchange(stream, "authenticate", {"token": self._token}, limit))
+                return stream
+            except BaseException as error:
+                stream.close()
+                if not isinstance(error, _TRANSPORT_ERRORS):
+                    raise
+                self._avoid(address)
+                errors[address] = error
+        raise _no_reply(name, errors, "not-applied") from errors[addresses[-1]]
+
+    def _avoid(self, address: Address) -> None:
+        """Makes a server that has failed the last choice."""
+        with self._mutex:
+            self._addresses = sorted(self._addresses, key=lambda other: other == address)
 
     def close(self) -> None:
         self._reset_after_fork()
@@ -108,7 +136,8 @@ class Connections:
             while len(self._idle) > (0 if may_take_last else 1):
                 # The newest connection is the least likely to have expired, so a renewal gets that one.
                 stream, since = self._idle.pop(-1 if may_take_last else -2)
-                if time.monotonic() - since < _IDLE_SECONDS and stream.is_reusable():
+                is_first_choice = stream.address == self._addresses[0]
+                if is_first_choice and time.monotonic() - since < _IDLE_SECONDS and stream.is_reusable():
                     return stream
                 stream.close()
         return None
@@ -128,6 +157,7 @@ class Connections:
 
 
 class _BlockingStream:
+    address: Address
     _socket: socket.socket
 
     async def connect(self, host: str, port: int, context: ssl.SSLContext | None, deadline: float) -> None:
@@ -166,6 +196,7 @@ class _BlockingStream:
 
 
 class _AsyncStream:
+    address: Address
     _reader: asyncio.StreamReader
     _writer: asyncio.StreamWriter
     _loop: asyncio.AbstractEventLoop
@@ -191,6 +222,12 @@ class _AsyncStream:
 
 
 _Stream = _BlockingStream | _AsyncStream
+
+
+def _no_reply(name: str, errors: dict[Address, BaseException], outcome: Outcome) -> UnavailableError:
+    reasons = ", or from ".join(f"{host}:{port}: {error}" for (host, port), error in errors.items())
+    message = f'{name}: no reply from {reasons}; does "holdfast serve" run there?'
+    return UnavailableError(message, outcome=outcome)
 
 
 async def _before(deadline: float, work: Awaitable[T]) -> T:

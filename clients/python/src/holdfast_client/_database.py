@@ -94,6 +94,14 @@ class Database(ABC):
             await self._roll_back_quietly()
             raise
 
+    async def is_alive(self) -> bool:
+        """Returns whether the connection still answers in its transaction."""
+        try:
+            await self.run("select 1")
+        except Exception:
+            return False
+        return True
+
     async def open(self) -> None:
         """Obtains the connection, if the library connects lazily."""
         return

@@ -5,7 +5,13 @@ The database's own message can contain row values, so it appears only in the err
 
 from __future__ import annotations
 
+import json
+from importlib.resources import files
+
 from .errors import HoldfastError, error_of
+
+RULES = json.loads(files(__package__).joinpath("errors.json").read_text("utf-8"))
+"""The build generates this file from the tables of TypeScript."""
 
 _MESSAGES = {
     "SERIALIZATION_FAILURE": "a concurrent transaction changed the same data; retry the transaction",
@@ -21,18 +27,9 @@ _MESSAGES = {
     "STATEMENT_FAILED": "the database rejected the statement",
 }
 
-# The key is a SQLSTATE or a two-character SQLSTATE class.
-_POSTGRES = {
-    "40001": "SERIALIZATION_FAILURE",
-    "40P01": "DEADLOCK",
-    "55P03": "LOCK_TIMEOUT",
-    "57014": "TRANSACTION_TIMEOUT",
-    "25P02": "TRANSACTION_ABORTED",
-    "23": "CONSTRAINT_VIOLATED",
-    **dict.fromkeys(["25P01", "3B001"], "TRANSACTION_STATE"),
-    **dict.fromkeys(["42P01", "3F000"], "SCHEMA_REVISION"),
-    **dict.fromkeys(["08", "28", "53", "57", "58", "25P03", "25P04", "40003"], "STORE_UNAVAILABLE"),
-}
+# The key is a SQLSTATE or a two-character SQLSTATE class. TypeScript learns in another way that a
+# transaction has ended, but here a savepoint fails.
+_POSTGRES: dict[str, str] = {**RULES["postgres"], **dict.fromkeys(["25P01", "3B001"], "TRANSACTION_STATE")}
 
 # Matches the start of the message, because sqlite3 does not expose result codes before Python 3.11.
 _SQLITE = {
@@ -68,12 +65,16 @@ def code_of(error: BaseException) -> str | None:
         return next((code for code, starts in _SQLITE.items() if str(error).startswith(starts)), other)
     if not is_from(error, "psycopg", "psycopg2", "asyncpg"):
         return None
-    state = getattr(error, "sqlstate", None) or getattr(error, "pgcode", None)
+    state = sqlstate_of(error)
     if state is not None:
         return _POSTGRES.get(state) or _POSTGRES.get(state[:2], "STATEMENT_FAILED")
     if is_from(error, "asyncpg"):  # its InterfaceError also reports wrong arguments
         return "STORE_UNAVAILABLE" if "closed" in str(error) else "STATEMENT_FAILED"
     return "STORE_UNAVAILABLE" if kinds & {"OperationalError", "InterfaceError"} else "STATEMENT_FAILED"
+
+
+def sqlstate_of(error: BaseException) -> str | None:
+    return getattr(error, "sqlstate", None) or getattr(error, "pgcode", None)
 
 
 def is_retriable(error: BaseException) -> bool:

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import re
-from collections.abc import Awaitable, Callable, Iterable, Mapping, MutableMapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping, MutableMapping, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from http import HTTPStatus
 from typing import Any, NamedTuple
@@ -15,7 +14,9 @@ from ._barrier import StepCall, StepOutcome
 from ._coroutines import run_blocking
 from ._database import DEFAULT_SCHEMA
 from ._inbox import Event
-from ._service import BaseService, Db, R, for_caller, invalid_call, read_call, read_json
+from ._json import write_json
+from ._outcomes import Evidence
+from ._service import BaseService, Db, R, invalid_call, read_call, read_json
 from .errors import HoldfastError, StepRefusedError, UnauthorizedError
 
 ROUTE = r"(?:steps/(?P<action>[\w-]+)|events)$"
@@ -25,6 +26,7 @@ _STATUSES = {
     "STEP_INVALID": 400,
     "MESSAGE_INVALID": 400,
     "UNAUTHORIZED": 401,
+    "HANDLER_MISSING": 404,
     "STEP_REFUSED": 409,
     **dict.fromkeys(["STEP_COMPENSATED", "STEP_CONFIRMED", "STEP_NOT_TRIED"], 410),
     "STALE_EPOCH": 412,
@@ -79,24 +81,27 @@ class _HttpService(BaseService[Db, R]):
         # A browser cannot send this content type to another site without permission.
         if not (header("content-type") or "").startswith("application/json"):
             return _failure(invalid_call("the content type must be application/json"), 415)
+        evidence = Evidence()
         try:
             value = read_json(body or b"null")
             if route["action"] is None:
-                return _response(200, {"handled": await self._handle_event(_event_of(value))})
-            outcome = await self._run_step(route["action"], _call_of(header), value)
+                await self._handle_event(_event_of(value), evidence)
+                return _response(200, {"handled": True})
+            outcome = await self._run_step(route["action"], _call_of(header), value, evidence)
             repeated = {} if outcome.kind == "done" else {"holdfast-repeated": "true"}
             return _response(200, {"result": outcome.result}, repeated)
         except Exception as error:
-            return _failure(for_caller(error))
+            return _failure(self._outcomes.for_caller(error, evidence))
 
 
 class Service(_HttpService[Db, object]):
     """The steps and event handlers that `holdfast serve` and sagas call. Thread-safe.
 
     `connect()` returns a context manager with the connection for one call, as `pool.connection` and a
-    `sessionmaker` do. Each call runs in one transaction, which Holdfast commits. Callers must send `token`.
-    With None, everyone who reaches the port can call. The service remembers calls for `retention_ms`, which
-    must outlast the longest saga. Keep `name` stable, because it identifies these records.
+    `sessionmaker` do. Each call runs in one transaction, which Holdfast commits. Callers must send `token`,
+    or one of a list during a rotation. With None, everyone who reaches the port can call. The service
+    remembers calls for `retention_ms`, which must outlast the longest saga. Keep `name` stable, because it
+    identifies these records.
     """
 
     def __init__(
@@ -104,7 +109,7 @@ class Service(_HttpService[Db, object]):
         name: str,
         connect: Callable[[], AbstractContextManager[Db]],
         *,
-        token: str | None,
+        token: str | Sequence[str] | None,
         schema: str = DEFAULT_SCHEMA,
         retention_ms: int = RETENTION_MS,
     ) -> None:
@@ -112,11 +117,11 @@ class Service(_HttpService[Db, object]):
 
     def run_step(self, action: str, call: StepCall, input: Any = None) -> StepOutcome:
         """Runs one call as if a saga had sent it. Raises StepRefusedError or StepOrderError."""
-        return run_blocking(self._run_step(action, call, input))
+        return run_blocking(self._run_step(action, call, input, Evidence()))
 
     def handle_event(self, event: Event) -> bool:
-        """Runs the event's handler. Returns False for a duplicate, or for a type without a handler."""
-        return run_blocking(self._handle_event(event))
+        """Runs the handler. Returns False for a duplicate or an ignored type. Raises HandlerMissingError."""
+        return run_blocking(self._handle_event(event, Evidence()))
 
     def wsgi(self, environ: Mapping[str, Any], start_response: Callable[..., object]) -> Iterable[bytes]:
         """A WSGI application. In Flask, mount it with werkzeug's `DispatcherMiddleware`."""
@@ -142,7 +147,7 @@ class AsyncService(_HttpService[Db, Awaitable[object]]):
         name: str,
         connect: Callable[[], AbstractAsyncContextManager[Db]],
         *,
-        token: str | None,
+        token: str | Sequence[str] | None,
         schema: str = DEFAULT_SCHEMA,
         retention_ms: int = RETENTION_MS,
     ) -> None:
@@ -150,11 +155,11 @@ class AsyncService(_HttpService[Db, Awaitable[object]]):
 
     async def run_step(self, action: str, call: StepCall, input: Any = None) -> StepOutcome:
         """Runs one call as if a saga had sent it. Raises StepRefusedError or StepOrderError."""
-        return await self._run_step(action, call, input)
+        return await self._run_step(action, call, input, Evidence())
 
     async def handle_event(self, event: Event) -> bool:
-        """Runs the event's handler. Returns False for a duplicate, or for a type without a handler."""
-        return await self._handle_event(event)
+        """Runs the handler. Returns False for a duplicate or an ignored type. Raises HandlerMissingError."""
+        return await self._handle_event(event, Evidence())
 
 
 def _call_of(header: Callable[[str], str | None]) -> StepCall:
@@ -193,4 +198,4 @@ def _failure(error: HoldfastError, status: int | None = None) -> Response:
 
 def _response(status: int, body: object, headers: Mapping[str, str] | None = None) -> Response:
     common = {"content-type": "application/json", "cache-control": "no-store"}
-    return Response(status, {**common, **(headers or {})}, json.dumps(body, default=str).encode())
+    return Response(status, {**common, **(headers or {})}, write_json(body).encode())

@@ -29,6 +29,12 @@ def encode_json(subject: str, value: object, limit_bytes: int) -> str:
     return text
 
 
+def write_json(value: object) -> str:
+    """Writes an answer in the form in which `encode_json` has measured it. Escapes only surrogates."""
+    text = json.dumps(value, ensure_ascii=False, separators=(",", ":"), default=str)
+    return text.encode(errors="backslashreplace").decode()
+
+
 def payload_invalid(subject: str, path: str, message: str) -> InvalidArgumentError:
     return InvalidArgumentError(
         f"{subject}: {message}" if path == "$" else f"{subject}: {path}: {message}",

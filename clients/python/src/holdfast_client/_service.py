@@ -7,29 +7,26 @@ import inspect
 import json
 import logging
 import random
-import re
 import time
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from contextlib import AsyncExitStack
 from typing import Any, Generic, TypeVar
 
 from ._barrier import Barrier, StepCall, StepContext, StepOutcome
-from ._checks import TEN_YEARS_MS, check, is_count, is_name
+from ._checks import TEN_YEARS_MS, check, is_count, is_name, is_token, is_word
 from ._connect import database_of
 from ._coroutines import enter, settle, sleep
 from ._database import Database
 from ._driver_errors import code_of, is_retriable, store_error
 from ._inbox import Event, handle, prune_handled
 from ._migrate import begin_write
+from ._outcomes import Evidence, Outcomes
 from .errors import (
+    HandlerMissingError,
     HoldfastError,
-    InvalidEventError,
-    StepOrderError,
     StepRefusedError,
-    TransactionConflictError,
     TransactionStateError,
     UnauthorizedError,
-    UnavailableError,
     error_of,
 )
 
@@ -41,6 +38,7 @@ Phase = Callable[[Db, Any, StepContext], R]
 """A phase of a step: `(db, input, context)`."""
 
 _log = logging.getLogger("holdfast")
+_DECLARED = "the event already has a handler, or is ignored"
 _ATTEMPTS = 10
 _PRUNE_SECONDS = 600
 
@@ -87,21 +85,25 @@ class BaseService(Generic[Db, R]):
         self,
         name: str,
         connect: Callable[[], Any],
-        token: str | None,
+        token: str | Sequence[str] | None,
         schema: str,
         retention_ms: int,
     ) -> None:
+        is_list = isinstance(token, Sequence) and not isinstance(token, str)
+        tokens: Any = token if is_list else [] if token is None else [token]
         check(
             "Service",
             is_name("name", name, 150),
             callable(connect) or "connect must be a function",
-            token is None or 16 <= len(token) <= 1_000 or "token must have 16 to 1000 characters",
+            token is None or len(tokens) > 0 or "the list of tokens must not be empty",
+            *(is_token(one, 16) for one in tokens),
             is_name("schema", schema, 63),
             is_count("retention_ms", retention_ms, 1_000, TEN_YEARS_MS),
         )
         self.name = name
         self._connect = connect
-        self._token = token
+        self._tokens = [one.encode() for one in tokens]
+        self._outcomes = Outcomes()
         self._schema = schema
         self._retention_ms = retention_ms
         self._actions: dict[str, dict[str, Any]] = {}
@@ -122,23 +124,35 @@ class BaseService(Generic[Db, R]):
     def on(self, topic: str, type: str) -> Callable[[Callable[[Db, Event], R]], Callable[[Db, Event], R]]:
         """Decorates an event handler `(db, event)`. Its writes commit once for each event.
 
-        Events of the topic's other types are skipped. After an error, the event is retried.
+        After an error, the event is retried. An event of a type without a handler waits for a deploy that has
+        one, and so do the later events of its key. To skip a type, call `ignore`.
         """
         check("Service.on", is_name("topic", topic, 160), is_name("type", type))
 
         def add(work: Callable[[Db, Event], R]) -> Callable[[Db, Event], R]:
             is_new = type not in self._handlers.get(topic, {})
-            check("Service.on", is_new or "the event already has a handler", _fits(work, self._is_async))
+            check("Service.on", is_new or _DECLARED, _fits(work, self._is_async))
             self._handlers.setdefault(topic, {})[type] = work
             return work
 
         return add
 
+    def ignore(self, topic: str, *types: str) -> None:
+        """Declares the types of events that this service does not need. They finish without an effect."""
+        check(
+            "Service.ignore",
+            is_name("topic", topic, 160),
+            bool(types) or "name at least one type",
+            *(is_name("type", type) for type in types),
+        )
+        handlers = self._handlers.setdefault(topic, {})
+        check("Service.ignore", handlers.keys().isdisjoint(types) or _DECLARED)
+        handlers.update(dict.fromkeys(types))
+
     def _define(self, action: str, phase: str, work: Phase[Db, R]) -> dict[str, Any]:
-        is_word = isinstance(action, str) and re.fullmatch(r"[\w-]{1,80}", action, re.ASCII) is not None
         check(
             "Service",
-            is_word or 'an action must have 1 to 80 letters, digits, "_" or "-"',
+            is_word("an action", action, 80),
             action not in self._actions or f'the action "{action}" is already defined',
             _fits(work, self._is_async),
         )
@@ -147,32 +161,43 @@ class BaseService(Generic[Db, R]):
 
     def _authenticate(self, token: object) -> None:
         presented = token.encode(errors="replace") if isinstance(token, str) else b""
-        if self._token is not None and not hmac.compare_digest(presented, self._token.encode()):
+        if self._tokens and not any(hmac.compare_digest(presented, one) for one in self._tokens):
             raise UnauthorizedError("the token is missing or wrong")
 
-    async def _run_step(self, action: str, call: StepCall, input: Any) -> StepOutcome:
+    def _missing(self, what: str) -> HandlerMissingError:
+        return HandlerMissingError(f'the service "{self.name}" has no {what}')
+
+    async def _run_step(self, action: str, call: StepCall, input: Any, evidence: Evidence) -> StepOutcome:
+        evidence.key = (call.saga, call.step, call.phase)
         phases = self._actions.get(action, {})
-        if ("do" if call.phase in ("do", "compensate") else "try") not in phases:
-            raise invalid_call("the service does not have this action, or not as this kind of step")
         if "try" in phases and len(phases) < 3:
-            raise invalid_call("the action needs both confirm and cancel")
-        # Without a compensation, the barrier must still block a step that has not committed yet.
-        work = phases.get(call.phase, _without_compensation)
+            raise self._missing(f'confirm or no cancel for the action "{action}"')
+
+        def missing(*_: object) -> None:
+            raise self._missing(f'phase "{call.phase}" of the action "{action}"')
+
+        if call.phase in ("do", "try") and call.phase not in phases:
+            missing()
+        # A compensation needs no code if its step has not committed. The barrier then blocks that step.
+        work = phases.get(call.phase, missing)
 
         async def run(db: Database, given: Any) -> StepOutcome | StepRefusedError:
             barrier = Barrier(db, self._schema, self.name, self._retention_ms)
             return await barrier.run(call, lambda context: work(given(), input, context))
 
-        answer = await self._transaction(run)
+        answer = await self._transaction(run, evidence)
         await self._prune_if_due()
         if isinstance(answer, StepRefusedError):
             raise answer
         return answer
 
-    async def _handle_event(self, event: Event) -> bool:
-        if event.topic not in self._handlers:
-            raise LookupError(f'the service "{self.name}" has no handler for the topic "{event.topic}"')
-        work = self._handlers[event.topic].get(event.type)
+    async def _handle_event(self, event: Event, evidence: Evidence) -> bool:
+        evidence.key = (event.topic, event.id)
+        if event.type not in self._handlers.get(event.topic, {}):
+            raise self._missing(
+                f'handler for the event "{event.type}" of "{event.topic}", and does not ignore it'
+            )
+        work = self._handlers[event.topic][event.type]
         if work is None:
             return False
         is_new = await self._transaction(
@@ -183,24 +208,33 @@ class BaseService(Generic[Db, R]):
                 consumer=self.name,
                 retention_ms=self._retention_ms,
                 schema=self._schema,
-            )
+            ),
+            evidence,
         )
         await self._prune_if_due()
         return is_new
 
-    async def _transaction(self, work: Callable[[Database, Callable[[], Any]], Coroutine[Any, Any, T]]) -> T:
+    async def _transaction(
+        self, work: Callable[[Database, Callable[[], Any]], Coroutine[Any, Any, T]], evidence: Evidence
+    ) -> T:
         """Runs `work(db, given)` on a connection from `connect`. `given()` returns it for the application."""
         attempt = 0
         while True:
             attempt += 1
             lease = _Lease()
+            evidence.was_alive = False
             try:
                 async with AsyncExitStack() as stack:
                     db = await lease.obtain(stack, self._connect, self._is_async)
                     async with db.transaction():
                         await begin_write(db, "Service", self._schema)
-                        return await work(db, lease.hand_over)
+                        try:
+                            return await work(db, lease.hand_over)
+                        except Exception:
+                            evidence.was_alive = lease.state == "in use" and await db.is_alive()
+                            raise
             except Exception as error:
+                evidence.has_begun = lease.state == "in use"
                 # A pool can hand out a connection that has died. The pool has now discarded it.
                 was_dead = lease.state == "obtained" and code_of(error) == "STORE_UNAVAILABLE"
                 if attempt == _ATTEMPTS or not (was_dead or is_retriable(error)):
@@ -214,7 +248,10 @@ class BaseService(Generic[Db, R]):
             return
         self._prune_at = time.monotonic() + _PRUNE_SECONDS
         try:
-            if await self._transaction(lambda db, _: prune_handled(db, schema=self._schema)) >= 1_000:
+            if (
+                await self._transaction(lambda db, _: prune_handled(db, schema=self._schema), Evidence())
+                >= 1_000
+            ):
                 self._prune_at = 0.0
         except Exception:
             _log.warning("could not delete old records", exc_info=True)
@@ -252,24 +289,6 @@ class _Lease:
         return self._given
 
 
-def for_caller(error: Exception) -> HoldfastError:
-    """Returns the error to report. It never reveals the message of an unexpected error, but logs that."""
-    if isinstance(error, (StepRefusedError, StepOrderError, InvalidEventError)):
-        return error
-    code = code_of(error)
-    if code == "STEP_INVALID" and isinstance(error, HoldfastError):
-        return error
-    # The caller retries forever after this answer, so use it only for temporary errors.
-    if isinstance(error, UnavailableError) or code in (
-        *UnavailableError.codes,
-        *TransactionConflictError.codes,
-    ):
-        _log.warning("a call found its database busy or unavailable, and will be retried", exc_info=error)
-        return UnavailableError("the database is busy or unavailable", code="STEP_BUSY", outcome="unknown")
-    _log.error("a step or an event handler failed", exc_info=error)
-    return error_of("STEP_FAILED", "the call failed; the log of the service has the cause", "unknown")
-
-
 def invalid_call(message: str) -> HoldfastError:
     return error_of("STEP_INVALID", message)
 
@@ -286,10 +305,6 @@ def read_json(text: Any) -> Any:
         return json.loads(text.decode() if isinstance(text, bytes) else text, parse_constant=int)
     except (ValueError, TypeError, RecursionError) as error:  # `int` rejects NaN and Infinity
         raise invalid_call("the input is not valid JSON") from error
-
-
-def _without_compensation(*_: object) -> None:
-    raise invalid_call("the step has committed, but its action has no compensation")
 
 
 def _fits(work: object, is_async: bool) -> bool | str:

@@ -3,9 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Mapping, Sequence
-from typing import Any, Protocol, TypeAlias
+from typing import Any, ClassVar, Protocol, TypeAlias
 
-Json: TypeAlias = bool | int | float | str | Sequence[object] | Mapping[str, object] | None
+
+class _TypedDict(Protocol):
+    """Type checkers see a TypedDict only as a mapping of `object`, so its values are checked at run time."""
+
+    __required_keys__: ClassVar[frozenset[str]]
+
+
+Json: TypeAlias = bool | int | float | str | Sequence["Json"] | Mapping[str, "Json"] | _TypedDict | None
 
 
 class _Commits(Protocol):

@@ -15,7 +15,7 @@ except ImportError as error:
 IDL_PATH = Path(__file__).with_name("holdfast.thrift")
 IDL: Any = thriftpy2.load(str(IDL_PATH), module_name="holdfast_client_thrift")
 THRIFT: Any = thriftpy2.thrift
-LIMIT_BYTES = 2_000_000
+LIMIT_BYTES = 17 * 1_048_576  # the output of a saga has up to 16 MiB
 
 _FIXED_BYTES = {TType.BOOL: 1, TType.BYTE: 1, TType.DOUBLE: 8, TType.I16: 2, TType.I32: 4, TType.I64: 8}
 _DEPTH_MAX = 64

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import re
 import ssl
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from functools import wraps
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
-from ._calls import DURATION_MAX_MS, Calls, DecodedId, Saga, Step, Tcc
-from ._checks import check, is_count, is_name
+from ._calls import DURATION_MAX_MS, Calls, DecodedId, Saga
+from ._checks import check, is_count, is_name, is_token
 from ._connections import Connections
 from ._coroutines import run_blocking
 from ._locks import AsyncLockGuard, Lock, LockGuard
+from ._starts import Step, Tcc
 
 __all__ = ["AsyncClient", "Client", "DecodedId", "Lock", "Saga", "Step", "Tcc"]
 
@@ -24,24 +26,27 @@ class _BaseClient:
 
     def __init__(
         self,
-        host: str = "127.0.0.1",
+        host: str | Sequence[str] = "127.0.0.1",
         port: int = 9090,
         *,
         token: str | None = None,
         ssl_context: ssl.SSLContext | None = None,
         timeout_ms: int = 10_000,
     ) -> None:
+        hosts = list(host) if isinstance(host, Sequence) and not isinstance(host, str) else [host]
         check(
             "Client",
-            is_name("host", host, 253),
+            bool(hosts) or "pass at least one host",
+            *(is_name("host", one, 260) for one in hosts),
             is_count("port", port, 1, 65_535),
-            token is None or is_name("token", token, 1_000),
+            token is None or is_token(token, 1),
             ssl_context is None
             or isinstance(ssl_context, ssl.SSLContext)
             or "ssl_context must be an SSLContext",
             is_count("timeout_ms", timeout_ms, 1, DURATION_MAX_MS),
         )
-        self._calls = Calls(Connections(host, port, token, ssl_context, self._is_async), timeout_ms)
+        addresses = [_address_of(one, port) for one in hosts]
+        self._calls = Calls(Connections(addresses, token, ssl_context, self._is_async), timeout_ms)
 
     def close(self) -> None:
         """Closes the connections. Held locks are not released, but expire after their TTL."""
@@ -71,6 +76,8 @@ def _awaitable(
 class Client(_BaseClient):
     """Connects at the first call, and again when needed. Safe to share between threads and across a fork.
 
+    `host` can be a list of servers, each as `HOST` or `HOST:PORT`. The client uses one until it fails.
+
     `run`, `result`, `lock` and `elect` retry while the server is unavailable, until their wait ends. Other
     calls make one attempt within `timeout_ms`. Without a reply they raise UnavailableError, with the outcome
     `unknown` if the request was sent.
@@ -80,6 +87,7 @@ class Client(_BaseClient):
     submit = _blocking(Calls.submit)
     run = _blocking(Calls.run)
     result = _blocking(Calls.result)
+    cancel = _blocking(Calls.cancel)
     start_saga = _blocking(Calls.start_saga)
     read_saga = _blocking(Calls.read_saga)
     signal_saga = _blocking(Calls.signal_saga)
@@ -118,6 +126,7 @@ class AsyncClient(_BaseClient):
     submit = _awaitable(Calls.submit)
     run = _awaitable(Calls.run)
     result = _awaitable(Calls.result)
+    cancel = _awaitable(Calls.cancel)
     start_saga = _awaitable(Calls.start_saga)
     read_saga = _awaitable(Calls.read_saga)
     signal_saga = _awaitable(Calls.signal_saga)
@@ -139,6 +148,15 @@ class AsyncClient(_BaseClient):
 
     async def __aexit__(self, *_: object) -> None:
         self.close()
+
+
+def _address_of(text: str, default_port: int) -> tuple[str, int]:
+    """An IPv6 address needs brackets only if a port follows."""
+    parts = re.fullmatch(r"(\[.+\]|[^:]+):([^:]*)", text)
+    host, port = parts.groups() if parts else (text, str(default_port))
+    is_valid = port.isdecimal() and 1 <= int(port) <= 65_535 and not re.search(r"[/,@\s]", host)
+    check("Client", is_valid or "each host must be HOST or HOST:PORT")
+    return host.strip("[]"), int(port)
 
 
 def _election(name: str) -> str:

@@ -47,6 +47,24 @@ class InvalidEventError(HoldfastError):
     codes = ("MESSAGE_INVALID",)
 
 
+class HandlerMissingError(HoldfastError):
+    """The service has no code for this type of event, action or phase. The caller waits for a deploy."""
+
+    codes = ("HANDLER_MISSING",)
+
+
+class IdempotencyKeyReusedError(HoldfastError):
+    """The key of `once` was already used with another input."""
+
+    codes = ("IDEMPOTENCY_KEY_REUSED",)
+
+
+class DataErasedError(HoldfastError):
+    """The work has run, but an operator has erased its result."""
+
+    codes = ("DATA_ERASED",)
+
+
 class UnsupportedError(HoldfastError):
     """Holdfast cannot use this connection, or not in its present mode."""
 

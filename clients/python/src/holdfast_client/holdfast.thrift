@@ -11,7 +11,7 @@ namespace * holdfast
 exception Unauthorized { 1: required string code, 2: required string message }
 /** The request is malformed or exceeds a limit. Do not retry. */
 exception Invalid { 1: required string code, 2: required string message }
-/** A temporary failure. Retry later. `outcome` is "not-applied" or "unknown". */
+/** A temporary failure. Retry later. A service that lacks the code for a call sends HANDLER_MISSING. `outcome` is "not-applied" or "unknown". */
 exception Unavailable { 1: required string code, 2: required string message, 3: required string outcome, 4: optional i32 retryAfterMs }
 /** An unexpected error with an unknown outcome. The server's log has the cause. */
 exception Failed { 1: required string code, 2: required string message }
@@ -57,8 +57,8 @@ struct Event {
 service Participant {
   StepAnswer holdfastStep(1: StepCall call, 2: string token) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
     3: Unavailable unavailable, 4: Failed failed, 6: Conflict conflict, 7: Refused refused, 8: Stale stale)
-  /** An event can arrive more than once. `Invalid` with the code MESSAGE_INVALID makes it a dead letter. */
-  void holdfastEvent(1: Event event, 2: string token) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
+  /** Return true, also for a duplicate: any other answer repeats the event. `Invalid` with the code MESSAGE_INVALID makes it a dead letter. */
+  bool holdfastEvent(1: Event event, 2: string token) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
     3: Unavailable unavailable, 4: Failed failed)
 }
 
@@ -103,10 +103,11 @@ service Holdfast {
 
   /**
    * Starts a saga. Repeating the call with the same `id` does not start a second saga. `holdfast serve` offers the saga
-   * "transaction", whose input is {"steps": [{"service", "action", "input", "kind": "compensated", "final" or "tcc"}]}.
+   * "transaction", whose input is {"steps": [{"service", "action", "input", "kind": "compensated", "final" or "tcc"}], "publishTo"}.
+   * In place of "input", a step can have the text "inputJson", which reaches the service unchanged.
    * Returns the saga's id. Omit `id` if and only if the saga has `debounce`.
    */
-  string startSaga(1: string name, 2: string id, 3: string inputJson) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
+  string startSaga(1: string name, 2: string id, 3: string inputJson, 4: i64 timeoutMs) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
     3: Unavailable unavailable, 4: Failed failed, 6: Conflict conflict)
   /** Returns the state of a saga. First waits up to `waitTimeoutMs` for the saga to end or become stuck. */
   Saga readSaga(1: string id, 2: i32 waitTimeoutMs) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
@@ -114,6 +115,9 @@ service Holdfast {
   /** Sends a signal to a saga, at most once per `signalId`. Returns false if the saga has ended. */
   bool signalSaga(1: string id, 2: string name, 3: string signalId, 4: string payloadJson) throws (1: Unauthorized unauthorized,
     2: Invalid invalid, 3: Unavailable unavailable, 4: Failed failed, 5: NotFound notFound)
+  /** Asks a saga to stop and compensate. Returns false if it is too late. */
+  bool cancelSaga(1: string id) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
+    3: Unavailable unavailable, 4: Failed failed, 5: NotFound notFound)
 
   /** Acquires an exclusive lock, which expires after `ttlMs` unless you renew it. `owner` is a label for operators. */
   Lock acquireLock(1: string name, 2: i32 ttlMs, 3: i32 waitTimeoutMs, 4: string owner) throws (1: Unauthorized unauthorized,

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Coroutine
 from typing import Any
 
 from ._checks import check
 from ._coroutines import run_blocking
 from ._inbox import Event
-from ._service import BaseService, for_caller, invalid_call, read_call, read_json
+from ._json import write_json
+from ._outcomes import Evidence
+from ._service import BaseService, invalid_call, read_call, read_json
 from ._wire import IDL, IDL_PATH
 from .errors import HoldfastError, StepOrderError, StepRefusedError, UnauthorizedError
 
@@ -48,29 +49,33 @@ class _Handler:
         return getattr(self.__handler, name)
 
     def holdfastStep(self, call: Any, token: object = None) -> Any:
-        async def run() -> Any:
+        async def run(evidence: Evidence) -> Any:
             if call is None:
                 raise invalid_call("the call is missing")
             named = read_call(call.saga, call.step, call.phase, call.epoch, bool(call.applied))
-            outcome = await self.__service._run_step(call.action, named, read_json(call.inputJson))
-            return IDL.StepAnswer(json.dumps(outcome.result), outcome.kind != "done")
+            outcome = await self.__service._run_step(call.action, named, read_json(call.inputJson), evidence)
+            return IDL.StepAnswer(write_json(outcome.result), outcome.kind != "done")
 
         return self.__answer(token, run, is_step=True)
 
     def holdfastEvent(self, event: Any, token: object = None) -> Any:
-        async def run() -> None:
+        async def run(evidence: Evidence) -> bool:
             if event is None:
                 raise invalid_call("the event is missing")
             headers = read_json(event.headersJson)
             await self.__service._handle_event(
                 Event.from_payload(
                     event.payloadJson, topic=event.topic, id=event.id, key=event.key, headers=headers
-                )
+                ),
+                evidence,
             )
+            return True
 
         return self.__answer(token, run, is_step=False)
 
-    def __answer(self, token: object, run: Callable[[], Coroutine[Any, Any, Any]], is_step: bool) -> Any:
+    def __answer(
+        self, token: object, run: Callable[[Evidence], Coroutine[Any, Any, Any]], is_step: bool
+    ) -> Any:
         """Raises only the exceptions that holdfast.thrift declares."""
 
         async def answer() -> Any:
@@ -78,17 +83,18 @@ class _Handler:
                 self.__service._authenticate(token)
             except UnauthorizedError as error:
                 raise IDL.Unauthorized(error.code, error.message) from None
+            evidence = Evidence()
             try:
-                return await run()
+                return await run(evidence)
             except Exception as error:
-                raise _declared(for_caller(error), is_step) from None
+                raise _declared(self.__service._outcomes.for_caller(error, evidence), is_step) from None
 
         return answer() if self.__service._is_async else run_blocking(answer())
 
 
 def _declared(error: HoldfastError, is_step: bool) -> Any:
     if is_step and isinstance(error, StepRefusedError):
-        details = json.dumps(error.details, default=str) if error.details else None
+        details = write_json(error.details) if error.details else None
         return IDL.Refused(error.reason, str(error.message), details)
     if is_step and isinstance(error, StepOrderError):
         is_stale = error.code == "STALE_EPOCH"
@@ -97,6 +103,8 @@ def _declared(error: HoldfastError, is_step: bool) -> Any:
         )
     if error.code in ("STEP_INVALID", "MESSAGE_INVALID"):
         return IDL.Invalid(error.code, error.message)
+    if error.code == "HANDLER_MISSING":
+        return IDL.Unavailable(error.code, error.message, error.outcome)
     if error.code == "STEP_BUSY":
         return IDL.Unavailable(error.code, error.message, error.outcome, 1_000)
     return IDL.Failed(error.code, error.message)

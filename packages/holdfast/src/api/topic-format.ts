@@ -125,7 +125,8 @@ export class TopicFormat {
       this.#options.decode === undefined ? this.#unwrap(message) : await this.#decode(message as Message)
     if (event === undefined) return undefined
     const declared = this.declares(event.type)
-    if (declared !== true) throw new Error(`${declared}; deploy a worker that declares it`)
+    if (declared !== true)
+      throw new HoldfastError('HANDLER_MISSING', { reason: `${declared}; deploy a worker that declares it` })
     if (!isWanted(event.type)) return undefined
     try {
       return { type: event.type, data: await this.#check(event), id: event.id || message.id }

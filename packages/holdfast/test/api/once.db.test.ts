@@ -1,6 +1,7 @@
 import { type OwnTransaction, sql } from 'holdfast'
 import { advance } from 'holdfast/testing'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
+import { describeOnceContract, onceIn } from '../../../../test/contracts/once.ts'
 import { type FreshHoldfast, freshHoldfast } from '../../../../test/support/fresh-holdfast.ts'
 import { inThisRun, storeKinds } from '../../../../test/support/stores.ts'
 import { failpoints } from '../../src/api/testing/failpoints.ts'
@@ -18,6 +19,8 @@ describe.each(inThisRun(storeKinds))('once on %s', (kind) => {
   const debit = (tx: OwnTransaction, what = 'seat') =>
     tx.execute(sql`insert into debit (what) values (${what})`)
   const debits = async () => (await db.query('select what from debit')).length
+
+  describeOnceContract('TypeScript', () => ({ callers: [onceIn(db.hf), onceIn(db.hf)], debits }))
 
   it('replays a row with a date, a bigint and bytes', async () => {
     const row = { at: new Date(5), cents: 2n ** 60n, pdf: Buffer.from('x'), note: null }
@@ -69,26 +72,9 @@ describe.each(inThisRun(storeKinds))('once on %s', (kind) => {
     expect(await debits()).toBe(0)
   })
 
-  it('refuses a scope that is undefined or empty', async () => {
-    for (const scope of [undefined as never, ''])
-      await expect(db.hf.once({ scope, key: 'k' }, (tx) => debit(tx))).rejects.toThrow('scope')
-    expect(await debits()).toBe(0)
-  })
-
-  it('keeps the keys of two scopes apart', async () => {
-    const place = (scope: string) => db.hf.once({ scope, key: 'shared' }, () => scope)
-    expect([await place('ada'), await place('bob'), await place('ada')]).toEqual(['ada', 'bob', 'ada'])
-  })
-
-  it('commits one debit if the caller catches the error of the first attempt', async () => {
-    for (const attempt of [1, 2, 3]) {
-      const work = async (tx: OwnTransaction) => {
-        await debit(tx)
-        if (attempt === 1) throw new Error('the seat is held')
-      }
-      await db.hf.once({ key: 'caught' }, work).catch(() => 409)
-    }
-    expect(await debits()).toBe(1)
+  it('refuses a scope that is undefined', async () => {
+    const request = { scope: undefined as never, key: 'k' }
+    await expect(db.hf.once(request, (tx) => debit(tx))).rejects.toThrow('scope')
   })
 
   it('refuses to run inside another transaction, whose caller could catch its error and commit', async () => {
@@ -97,12 +83,6 @@ describe.each(inThisRun(storeKinds))('once on %s', (kind) => {
     })
     await expect(nested).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
     expect(await debits()).toBe(0)
-  })
-
-  it('runs the work once for concurrent calls', async () => {
-    const place = (caller: number) => db.hf.once({ key: 'crowd' }, (tx) => debit(tx).then(() => caller))
-    expect(new Set(await Promise.all([1, 2, 3, 4, 5, 6].map(place))).size).toBe(1)
-    expect(await debits()).toBe(1)
   })
 
   it('returns the stored result after a lost reply to COMMIT', async () => {

@@ -1,16 +1,11 @@
 /** `holdfast serve` with brokers and lock servers. The Python suite covers transactions, retries and kills. */
-import { spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
-import { writeFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import { join } from 'node:path'
 import { json } from 'node:stream/consumers'
 import * as v from 'valibot'
 import { expect, it, onTestFinished } from 'vitest'
-import { root } from '../../../../test/support/checkout.ts'
-import { tempFolder } from '../../../../test/support/files.ts'
 import {
   describeWith,
   etcdServer,
@@ -19,45 +14,10 @@ import {
   redisServer,
   zookeeperServer,
 } from '../../../../test/support/servers.ts'
-import { until } from '../../../../test/support/wait.ts'
 import { holdfast } from '../../src/index.ts'
-import { ClientConnection } from '../../src/primitives/thrift/client-connection.ts'
 import { acquireLock, decodeId, nextIds } from '../../src/primitives/thrift/idl.ts'
 import { holdfast as cli } from './run.ts'
-
-function writeConfig(config: object | string) {
-  const folder = tempFolder('serve')
-  onTestFinished(folder.remove)
-  const text =
-    typeof config === 'string'
-      ? config
-      : JSON.stringify({ store: 'sqlite:store.db', listen: { port: 0 }, ...config })
-  writeFileSync(folder.file('holdfast.json'), text)
-  return folder
-}
-
-async function serve(config: object) {
-  const folder = writeConfig(config)
-  const main = join(root, 'packages/holdfast/dist/cli/main.js')
-  const child = spawn(process.execPath, [main, 'serve', '--migrate'], { cwd: folder.path })
-  const closed = once(child, 'close')
-  onTestFinished(() => void child.kill('SIGKILL'))
-  let log = ''
-  child.stderr.on('data', (data) => (log += String(data)))
-  await until(() => child.exitCode !== null || log.includes('listening'))
-  expect(log).toContain('listening')
-  const port = Number(/listening for Thrift on 127.0.0.1:(\d+)/.exec(log)?.[1])
-  async function stop(): Promise<void> {
-    child.kill()
-    expect((await closed)[0], log).toBe(0)
-  }
-  return {
-    folder,
-    stop,
-    log: () => log,
-    client: new ClientConnection({ host: '127.0.0.1', port, transport: 'buffered' }),
-  }
-}
+import { serve, writeConfig } from './serving.ts'
 
 it.each([
   ['{\n"token": "hunter2" "store"}', /not valid JSON in line 2/],
@@ -68,6 +28,9 @@ it.each([
   [{ services: { a: { url: 'thrift://a' } } }, /service "a".*url must be/s],
   [{ services: { a: { url: 'http://a', token: 'hunter2' } } }, /token must be/],
   [{ services: { a: { url: 'http://a', topic: 'orders' } } }, /unknown option "topic"/],
+  [{ services: { a: { url: 'http://a', token: 'hunter2hunter2\nhunter2' } } }, /token must be/],
+  [{ listen: { token: ['a token for the tests', 'hunter2'] } }, /token must be/],
+  [{ listen: { token: [] } }, /token must be/],
   [{ listen: { host: '0.0.0.0' } }, /needs a token/],
 ])('refuses the configuration %j without showing secrets', async (config, message) => {
   const { code, err } = await cli(['serve', writeConfig(config).file('holdfast.json')])
@@ -103,7 +66,7 @@ for (const [name, server] of [
       const seen: unknown[] = []
       const http = createServer(async (request, response) => {
         seen.push(((await json(request)) as { payload: { data: number } }).payload.data)
-        response.end()
+        response.end('{"handled":true}')
       })
       await once(http.listen(0, '127.0.0.1'), 'listening')
       onTestFinished(() => void http.close())

@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextlib import nullcontext
 from typing import Any
 
@@ -23,7 +24,7 @@ class Service(_http.Service[BaseDatabaseWrapper]):
         self,
         name: str,
         *,
-        token: str | None,
+        token: str | Sequence[str] | None,
         using: str = DEFAULT_DB_ALIAS,
         retention_ms: int = _http.RETENTION_MS,
     ) -> None:

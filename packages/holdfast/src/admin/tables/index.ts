@@ -14,6 +14,7 @@ import { replicaTables } from '../../replication/replica/tables.ts'
 import { auditTables } from '../../store/migrations/audit-tables.ts'
 import type { Migration } from '../../store/migrations/migration-sql.ts'
 import { placementTables } from '../../store/migrations/placement-tables.ts'
+import { startRequestTable } from '../../workflows/saga/journal/start-request-table.ts'
 import { sagaTables } from '../../workflows/saga/journal/tables.ts'
 import { twoPhaseTables } from '../../workflows/two-phase/tables.ts'
 
@@ -31,6 +32,7 @@ const FIRST_TABLES = [
   lockTables,
   idTables,
   sagaTables,
+  startRequestTable,
   replicaTables,
   auditTables,
   placementTables,

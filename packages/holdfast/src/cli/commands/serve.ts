@@ -35,7 +35,7 @@ export const serveCommand: Command = {
     const ended = deferred<string | undefined>()
     const onSignal = (): void => ended.resolve(undefined)
     try {
-      const { server, workers } = await startServing(
+      const { server, monitor, workers } = await startServing(
         config,
         { migrate: hasFlag(invocation, 'migrate') },
         closers,
@@ -51,6 +51,8 @@ export const serveCommand: Command = {
       }, HEALTH_POLL_MS)
       closers.push(() => clearInterval(watch))
       for (const worker of workers) worker.start().catch(ended.reject)
+      if (monitor !== undefined)
+        io.err(terminalText([`serving /health and /metrics on ${monitor.host}:${monitor.port}`], io))
       io.err(terminalText([`listening for Thrift on ${host}:${port}`], io))
       const failure = await ended.promise
       const exitCode = failure === undefined ? EXIT.ok : EXIT.problem

@@ -42,6 +42,7 @@ export const STORED_TIMES: Readonly<Record<string, StoredTimes>> = {
   saga_call: { key: ['incarnation', 'step'], past: ['began_at_ms', 'settled_at_ms', 'finished_at_ms'] },
   saga_signal: { key: ['saga_id', 'name'], past: ['sent_at_ms'] },
   saga_schedule: { key: ['name'], past: ['last_tick_ms', 'requested_at_ms'] },
+  saga_request: { key: ['request_id'], past: ['requested_at_ms'] },
   saga_flow: { key: ['flow_key'], past: ['window_at_ms'] },
   replica_record: { key: ['collection', 'record_key'], past: ['changed_at_ms'] },
   replica_member: { key: ['replica'], past: ['heard_at_ms', 'pulled_at_ms', 'has_ours_at_ms'] },

@@ -12,7 +12,7 @@ import {
   valueThat,
 } from '../../core/validation/option-schemas.ts'
 import { retryOption } from '../../core/validation/retry-option.ts'
-import { token } from '../../primitives/thrift/secret-options.ts'
+import { acceptedTokens, token } from '../../primitives/thrift/secret-options.ts'
 import { usageError } from '../cli-error.ts'
 
 /** The message does not show the value, which may contain a password. */
@@ -35,8 +35,8 @@ const Service = v.object({
   /** The topics whose events the service receives. */
   topics: v.optional(v.array(storedName(100), 'must be an array of names'), []),
   timeoutMs: v.optional(durationMs(), 30_000),
-  /** The maximum number of events of one topic and database that the service handles concurrently. */
-  concurrency: v.optional(count(1, 10_000), 8),
+  /** Limits the concurrent steps (default 100), and the concurrent events of one topic and database (default 8). */
+  concurrency: v.optional(count(1, 10_000)),
   /** The retries of an event. The default lasts about three hours. */
   retry: retryOption({
     defaults: { maxAttempts: 500, initialDelayMs: 100, maxDelayMs: 30_000 },
@@ -55,7 +55,7 @@ const Config = v.object({
     v.object({
       port: v.optional(count(0, 65_535), 9090),
       host: v.optional(storedName(253)),
-      token: v.optional(token(16)),
+      token: v.optional(acceptedTokens),
       tls: v.optional(v.object({ certFile: file, keyFile: file })),
       allowPlaintext: v.optional(flag),
       maxConnections: v.optional(count(1, 100_000)),
@@ -63,6 +63,8 @@ const Config = v.object({
     }),
     {},
   ),
+  /** The HTTP port for `/health` and `/metrics`. */
+  monitor: v.optional(v.object({ port: count(0, 65_535), host: v.optional(storedName(253), '127.0.0.1') })),
   locks: v.optional(address(/^(rediss?|etcd|zookeeper):\/\//, 'redis://…, etcd://… or zookeeper://…')),
   broker: v.optional(
     v.object({

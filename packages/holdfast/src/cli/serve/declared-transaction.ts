@@ -1,10 +1,27 @@
-/** The saga that runs a list of steps that a client has submitted. */
+/**
+ * The saga that runs a list of steps that a client has submitted.
+ *
+ * Inputs and results belong to the services, so the saga keeps them as JSON text. Parsing would turn `10.0`
+ * into `10`, round large integers and reorder numeric keys.
+ */
 import * as v from 'valibot'
 import type { Holdfast } from '../../api/holdfast.ts'
-import { callStep } from '../../workflows/participant/http/call-step.ts'
-import { callThriftStep } from '../../workflows/participant/thrift/call-thrift-step.ts'
+import { WORK, type WorkDefinition } from '../../api/internals.ts'
+import { encodeForeign } from '../../core/validation/codec.ts'
+import { parseJsonOr } from '../../core/validation/json.ts'
+import { storedName } from '../../core/validation/option-schemas.ts'
+import { parseExactJson } from '../../messaging/exact-json.ts'
+import type { Store } from '../../store/store.ts'
+import { sendHttpStep } from '../../workflows/participant/http/call-step.ts'
+import { describeStepCall, type StepCall } from '../../workflows/participant/step.ts'
+import { decodeAnswer } from '../../workflows/participant/step-answer.ts'
+import { sendThriftStep } from '../../workflows/participant/thrift/call-thrift-step.ts'
+import { missingHandler, notCalled } from '../../workflows/participant/unanswered.ts'
 import type { AttemptContext } from '../../workflows/saga/attempts/single-attempt.ts'
-import type { SagaContext } from '../../workflows/saga/definition.ts'
+import type { AnySaga, SagaContext } from '../../workflows/saga/definition.ts'
+import type { SagaHooks } from '../../workflows/saga/hooks.ts'
+import { PERMIT_WAIT_MS } from './bulkhead.ts'
+import { endEventOf, resultsJson } from './end-event.ts'
 import type { Endpoint } from './endpoint.ts'
 
 interface DeclaredStep {
@@ -12,90 +29,140 @@ interface DeclaredStep {
   readonly action: string
   /** `final` is a step without a compensation. */
   readonly kind: 'compensated' | 'final' | 'tcc'
-  readonly input: unknown
+  readonly inputJson: string
+}
+
+interface Declared {
+  readonly steps: readonly DeclaredStep[]
 }
 
 const STEPS_MAX = 100
+const MAX_ANSWER_BYTES = 2_000_000
+/** Outages do not count, so a few attempts are enough, and earlier steps are compensated soon. */
+const RETRY = { maxAttempts: 5, initialDelayMs: 200, maxDelayMs: 30_000 }
+/** An attempt has this long in addition to its call, to wait for the service's bulkhead. */
+const ATTEMPT_MARGIN_MS = PERMIT_WAIT_MS + 1_000
 
-/** The saga's output is the list of the steps' results. Its steps are named `1:service.action` and so on. */
-export function defineDeclaredTransaction<Tx>(hf: Holdfast<Tx>, endpoints: ReadonlyMap<string, Endpoint>) {
-  const names = [...endpoints.keys()]
-  const Step = v.strictObject({
-    service: v.picklist(
-      names,
-      `must be a service of the configuration (${names.join(', ') || 'it has none'})`,
-    ),
-    // Without "." and "/", an action cannot leave the path of its service.
-    action: v.pipe(v.string(), v.regex(/^[\w-]{1,80}$/, 'must have 1 to 80 letters, digits, "_" or "-"')),
-    kind: v.optional(v.picklist(['compensated', 'final', 'tcc']), 'compensated'),
-    input: v.optional(v.unknown(), null),
-  })
-  const schema = v.strictObject({
+/**
+ * The saga's output is the list of the steps' results. Its steps are named `1:service.action` and so on.
+ * Services can also request its start in `otherStores`.
+ */
+export function defineDeclaredTransaction<Tx>(
+  hf: Holdfast<Tx>,
+  endpoints: ReadonlyMap<string, Endpoint>,
+  otherStores: readonly Store[],
+): WorkDefinition {
+  const { owner, saga } = hf.saga(
+    'transaction',
+    async (s, { steps }: Declared) => {
+      const results: string[] = []
+      for (const [index, step] of steps.entries()) {
+        const name = `${index + 1}:${step.service}.${step.action}`
+        results.push(asJson(await runStep(s, name, step, endpoints.get(step.service))))
+      }
+      return results
+    },
+    { schema: schemaFor([...endpoints.keys()]) },
+  )[WORK]
+  const hooks: SagaHooks = {
+    otherStores,
+    outputJson: resultsJson,
+    // A repeated start may have its keys in another order.
+    comparable: (declared: Declared) => ({
+      ...declared,
+      steps: declared.steps.map(({ inputJson, ...step }) => ({ ...step, input: parseExactJson(inputJson) })),
+    }),
+    atEnd(row, end) {
+      const event = endEventOf(row, end)
+      return event && (async (tx) => void (await owner.outbox.publish(tx, event)))
+    },
+  }
+  return { [WORK]: { owner, saga: { ...(saga as AnySaga), hooks } } }
+}
+
+function schemaFor(services: readonly string[]) {
+  const Step = v.pipe(
+    v.strictObject({
+      service: v.picklist(
+        services,
+        `must be a service of the configuration (${services.join(', ') || 'it has none'})`,
+      ),
+      // Without "." and "/", an action cannot leave the path of its service.
+      action: v.pipe(v.string(), v.regex(/^[\w-]{1,80}$/, 'must have 1 to 80 letters, digits, "_" or "-"')),
+      kind: v.optional(v.picklist(['compensated', 'final', 'tcc']), 'compensated'),
+      input: v.optional(v.unknown()),
+      inputJson: v.optional(v.custom<string>(isJson, 'must be JSON text')),
+    }),
+    v.check((step) => step.input === undefined || !step.inputJson, 'must have input or inputJson, not both'),
+    v.transform(({ input = null, inputJson = JSON.stringify(input), ...step }) => ({ ...step, inputJson })),
+  )
+  return v.strictObject({
     steps: v.pipe(
       v.array(Step),
       v.check((steps) => steps.length > 0 && steps.length <= STEPS_MAX, `must have 1 to ${STEPS_MAX} steps`),
     ),
+    publishTo: v.optional(storedName(100)),
   })
-  return hf.saga(
-    'transaction',
-    async (s, { steps }: { steps: DeclaredStep[] }) => {
-      const results: unknown[] = []
-      for (const [index, step] of steps.entries()) {
-        const name = `${index + 1}:${step.service}.${step.action}`
-        const endpoint = endpoints.get(step.service)
-        results.push((await runStep(s, name, step, endpoint)) ?? null)
-      }
-      return results
-    },
-    { schema },
-  )
+}
+
+function isJson(text: unknown): text is string {
+  return typeof text === 'string' && parseJsonOr(text, undefined) !== undefined
+}
+
+/** An operator who skips a step can give it any result. */
+function asJson(result: unknown): string {
+  return isJson(result) ? result : encodeForeign('result', result)
 }
 
 /**
  * Every step is a `tcc` or a plain `step` in the journal, whatever the transport. A running saga therefore
  * survives a change of its service's address, also from HTTP to Thrift.
  */
-async function runStep<Tx>(
+function runStep<Tx>(
   s: SagaContext<Tx>,
   name: string,
   step: DeclaredStep,
   endpoint: Endpoint | undefined,
 ): Promise<unknown> {
   const phase =
-    (phase: Parameters<typeof callPhase>[2]['phase']) =>
+    (phase: StepCall['phase']) =>
     ({ caller, step: id, epoch, signal, result }: AttemptContext & { readonly result?: unknown }) =>
-      // A result is always an object, so its presence shows that the step succeeded.
-      callPhase(endpoint, step, {
-        saga: caller,
-        step: id,
-        phase,
-        epoch,
+      // A result is always text, so its presence shows that the step succeeded.
+      callPhase(
+        endpoint,
+        step,
+        { saga: caller, step: id, phase, epoch, applied: result !== undefined },
         signal,
-        applied: result !== undefined,
-      })
-  const timeoutMs = (endpoint?.timeoutMs ?? 0) + 1_000
-  const { value } = await (step.kind === 'tcc'
-    ? s.tcc(name, { try: phase('try'), confirm: phase('confirm'), cancel: phase('cancel'), timeoutMs })
+      )
+  const limits = { timeoutMs: (endpoint?.timeoutMs ?? 0) + ATTEMPT_MARGIN_MS, retry: RETRY }
+  return step.kind === 'tcc'
+    ? s.tcc(name, { try: phase('try'), confirm: phase('confirm'), cancel: phase('cancel'), ...limits })
     : s.step(name, phase('do'), {
         ...(step.kind === 'compensated' && { compensate: phase('compensate') }),
-        timeoutMs,
-      }))
-  return value
+        ...limits,
+      })
 }
 
+/** Returns the result as JSON text. */
 async function callPhase(
   endpoint: Endpoint | undefined,
-  { service, action, input }: DeclaredStep,
-  call: Pick<Parameters<typeof callStep>[1], 'saga' | 'step' | 'phase' | 'epoch' | 'signal' | 'applied'>,
-): Promise<{ value: unknown }> {
+  { service, action, inputJson }: DeclaredStep,
+  call: StepCall,
+  signal: AbortSignal,
+): Promise<string> {
+  const subject = describeStepCall(call)
   // The saga may have begun under another configuration. It waits until the service is back.
-  if (endpoint === undefined) {
-    const error = new Error(`the configuration has no service "${service}"`)
-    throw Object.assign(error, { isUnavailable: true, outcome: 'not-applied' })
-  }
-  const options = { ...call, input, timeoutMs: endpoint.timeoutMs }
-  const { result } = await (endpoint.kind === 'http'
-    ? callStep(endpoint.urlOf(`steps/${action}`), { ...options, ...endpoint.access })
-    : callThriftStep(endpoint.urlOf(action), { ...options, ...endpoint.access }))
-  return { value: result ?? null }
+  if (endpoint === undefined) throw missingHandler(subject, `the configuration has no service "${service}"`)
+  const { steps, timeoutMs } = endpoint
+  const options = { ...call, signal, timeoutMs, maxPayloadBytes: MAX_ANSWER_BYTES }
+  const answer = await steps.run(signal, () =>
+    endpoint.kind === 'http'
+      ? sendHttpStep(endpoint.urlOf(`steps/${action}`), inputJson, { ...options, ...endpoint.access })
+      : sendThriftStep(endpoint.urlOf(action), inputJson, { ...options, ...endpoint.access }),
+  )
+  if (answer === undefined)
+    throw notCalled(subject, `the service "${service}" has reached its limit of ${steps.limit} open calls`)
+  return answer.isTagged
+    ? encodeForeign('result', (await decodeAnswer(call, answer)).result)
+    : answer.resultJson
 }

@@ -9,13 +9,14 @@ import { ConsumerOptions } from '../../messaging/inbox/consumer-options.ts'
 import type { ReceivedMessage } from '../../messaging/inbox/received-message.ts'
 import { type NoAnswerError, postJson } from '../../primitives/http/post-json.ts'
 import { holdfastEvent } from '../../primitives/thrift/idl.ts'
-import { UNAVAILABLE_STATUSES, unanswered } from '../../workflows/participant/http/call-step.ts'
 import { sendThriftCall } from '../../workflows/participant/thrift/send.ts'
 import { parseThriftTarget } from '../../workflows/participant/thrift/target.ts'
+import { errorIn, httpFailure, noHttpAnswer, thriftFailure } from '../../workflows/participant/unanswered.ts'
 import type { ServiceConfig } from './config.ts'
 import type { Endpoint } from './endpoint.ts'
 
 const MAX_PAYLOAD_BYTES = 1_048_576
+const DEFAULT_CONCURRENCY = 8
 
 /**
  * Each service and topic is one consumer, so services do not delay each other. The group differs from the
@@ -23,7 +24,7 @@ const MAX_PAYLOAD_BYTES = 1_048_576
  */
 export function defineDelivery(
   hf: AnyHoldfast,
-  { name, concurrency, retry }: ServiceConfig,
+  { name, concurrency = DEFAULT_CONCURRENCY, retry }: ServiceConfig,
   endpoint: Endpoint,
   topic: string,
 ): WorkDefinition {
@@ -35,6 +36,7 @@ export function defineDelivery(
       await (endpoint.kind === 'http' ? post(endpoint, message, signal) : call(endpoint, message, signal))
     } catch (error) {
       if (!isHoldfastError(error, 'STEP_UNANSWERED')) throw error
+      if (isHoldfastError(error.cause, 'HANDLER_MISSING')) throw error.cause
       throw new DeliveryError(error.details.reason, error.details.isUnavailable, error.cause)
     }
   }
@@ -73,17 +75,15 @@ async function post(
     headers: access.headers,
     body: `${JSON.stringify({ id, topic, key, headers }).slice(0, -1)},"payload":${payload}}`,
     timeoutMs,
-    maxAnswerBytes: 16_384,
+    maxAnswerBytes: MAX_PAYLOAD_BYTES,
     signal,
   }).catch((error: NoAnswerError) => {
-    throw unanswered('event', error)
+    throw noHttpAnswer('event', error)
   })
-  if (response.status < 300) return
-  const answer = parseJsonOr(response.text, undefined)
-  const { code, message } = (answer as { error?: { code?: unknown; message?: unknown } })?.error ?? {}
-  const reason = `${address.shown} answered ${response.status}${typeof message === 'string' ? `: ${message}` : ''}`
-  if (response.status === 400 && code === 'MESSAGE_INVALID') throw new HoldfastError(code, { reason })
-  throw new DeliveryError(reason, UNAVAILABLE_STATUSES.includes(response.status))
+  if (response.status === 200 && Object(parseJsonOr(response.text, undefined)).handled === true) return
+  const { code, message } = errorIn(response)
+  if (response.status === 400 && code === 'MESSAGE_INVALID') throw rejection(address.shown, message)
+  throw httpFailure('event', address.shown, response, '{"handled":true}')
 }
 
 async function call(
@@ -100,9 +100,12 @@ async function call(
     { event, token },
     { subject: 'event', signal, timeoutMs },
   )
-  const [problem] = Object.values(reply) as { code?: string; message?: string }[]
-  if (problem === undefined) return
-  const reason = `${target.label} answered ${problem.code}: ${problem.message}`
-  if (reply.invalid?.code === 'MESSAGE_INVALID') throw new HoldfastError('MESSAGE_INVALID', { reason })
-  throw new DeliveryError(reason, reply.unavailable !== undefined)
+  if (reply.success === true) return
+  if (reply.invalid?.code === 'MESSAGE_INVALID') throw rejection(target.label, reply.invalid.message)
+  throw thriftFailure('event', target.label, reply)
+}
+
+function rejection(service: string, message: unknown): Error {
+  const detail = typeof message === 'string' ? `: ${message}` : ''
+  return new HoldfastError('MESSAGE_INVALID', { reason: `${service} rejected the event${detail}` })
 }

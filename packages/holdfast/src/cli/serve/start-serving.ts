@@ -1,22 +1,34 @@
 /** Builds everything that `holdfast serve` runs from its configuration. */
 import { createIdGenerator } from '../../api/ids.ts'
+import { type AnyHoldfast, INTERNALS, WORK, type WorkDefinition } from '../../api/internals.ts'
 import { holdfast } from '../../api/open-url.ts'
 import type { Worker } from '../../api/worker.ts'
 import { feistel } from '../../id/feistel.ts'
 import { serveThrift, type ThriftServer } from '../../integrations/thrift-server/index.ts'
+import { background } from '../../primitives/worker/background.ts'
+import { every } from '../../primitives/worker/every.ts'
+import type { AnySaga } from '../../workflows/saga/definition.ts'
+import { startRequested } from '../../workflows/saga/start-requests.ts'
 import { parseLocksAddress } from '../locks/locks-address.ts'
 import { openLockEngine } from '../locks/open-locks.ts'
 import { readText, type ServeConfig } from './config.ts'
 import { defineDeclaredTransaction } from './declared-transaction.ts'
 import { defineDelivery } from './deliver-events.ts'
 import { endpointOf } from './endpoint.ts'
+import { type Monitor, startMonitor } from './monitor.ts'
 import { brokerFactory } from './open-broker.ts'
 
 interface Serving {
   readonly server: ThriftServer
+  readonly monitor: Monitor | undefined
   /** One for each database. They have not started yet. */
   readonly workers: readonly Worker[]
 }
+
+/** The slots of the saga runner that remain if every service hangs. */
+const SPARE_SLOTS = 100
+const SLOTS_MAX = 100_000
+const REQUEST_POLL_MS = 500
 
 /** Adds to `closers` whatever it opens, also if it throws. Call them in reverse order. */
 export async function startServing(
@@ -38,19 +50,30 @@ export async function startServing(
     closers.push(() => opened.close())
     return opened
   }
-  const others = [...new Set(config.databases)].filter((url) => url !== config.store).map(open)
+  const others = [...new Set(config.databases)]
+    .filter((url) => url !== config.store)
+    .map((url) => ({ name: `databases[${config.databases.indexOf(url)}]`, hf: open(url) }))
   const hf = open(config.store)
-  if (migrate) for (const one of [hf, ...others]) await one.migrate()
+  if (migrate) for (const one of [{ hf }, ...others]) await one.hf.migrate()
 
   const deliveriesFrom = (source: typeof hf) =>
     endpoints.flatMap(([service, endpoint]) =>
       service.topics.map((topic) => defineDelivery(source, service, endpoint, topic)),
     )
-  const transaction = defineDeclaredTransaction(hf, new Map(endpoints.map(([{ name }, to]) => [name, to])))
-  const workers = [
-    hf.worker([transaction, ...deliveriesFrom(hf)], { ttlMs }),
-    // A broker brings the events of all databases to the consumers of the store.
-    ...others.map((other) => other.worker(broker ? [] : deliveriesFrom(other), { ttlMs })),
+  const transaction = defineDeclaredTransaction(
+    hf,
+    new Map(endpoints.map(([{ name }, to]) => [name, to])),
+    others.map((other) => other.hf[INTERNALS].store),
+  )
+  const slots = endpoints.reduce((sum, [, { steps }]) => sum + steps.limit, SPARE_SLOTS)
+  const sagas = { concurrency: Math.min(slots, SLOTS_MAX) }
+  const databases = [
+    { name: 'store', hf, worker: hf.worker([transaction, ...deliveriesFrom(hf)], { ttlMs, sagas }) },
+    ...others.map((other) => {
+      // A broker brings the events of all databases to the consumers of the store.
+      const work = [defineStartsFrom(other.hf, transaction), ...(broker ? [] : deliveriesFrom(other.hf))]
+      return { ...other, worker: other.hf.worker(work, { ttlMs }) }
+    }),
   ]
 
   const ids =
@@ -65,5 +88,25 @@ export async function startServing(
     ids,
   })
   closers.push(() => server.stop())
-  return { server, workers }
+  const monitor = config.monitor && (await startMonitor(config.monitor, server, databases))
+  if (monitor !== undefined) closers.push(monitor.close)
+  return { server, monitor, workers: databases.map(({ worker }) => worker) }
+}
+
+/** Starts the transactions that were submitted in a further database. They run in the store, like all others. */
+function defineStartsFrom(
+  { [INTERNALS]: owner }: AnyHoldfast,
+  { [WORK]: transaction }: WorkDefinition,
+): WorkDefinition {
+  const { store, log } = owner
+  const route = { source: store, target: transaction.owner.store }
+  const name = 'submitted transactions'
+  const create = () =>
+    background({ name, clock: store.clock, log, drainTimeoutMs: 1_000 }, (life) =>
+      every(life, { name: `start ${name}`, intervalMs: REQUEST_POLL_MS }, async (signal) => {
+        life.started()
+        await startRequested(route, transaction.saga as AnySaga, signal)
+      }),
+    )
+  return { [WORK]: { owner, part: { name, create } } }
 }

@@ -379,6 +379,12 @@ const messageErrors = {
       'A message is not valid JSON or does not match the schema of its topic. A handler can also throw this error.',
     remedy: 'The message becomes a dead letter without further attempts. Correct the producer or the schema.',
   },
+  HANDLER_MISSING: {
+    outcome: 'not-applied',
+    message: (d: { readonly reason: string }) => d.reason,
+    cause: 'The process does not have the code for a type of event, a step or a phase of a step.',
+    remedy: 'Deploy that code. The work waits for it, loses no attempt, and shows in `holdfast status`.',
+  },
   DRAIN_TIMEOUT: {
     outcome: 'not-applied',
     message: (d: { readonly deadlineMs: number; readonly state: string }) =>
@@ -760,7 +766,7 @@ const participantErrors = {
       readonly status?: number
       readonly issues?: readonly PayloadIssue[]
     }) => d.reason,
-    cause: 'The request is malformed, or names an unknown step or phase. `status` is the HTTP status.',
+    cause: 'The request is malformed. `status` is the HTTP status.',
     remedy: 'Correct the caller. A retry does not help.',
   },
   STEP_UNANSWERED: {
@@ -768,7 +774,7 @@ const participantErrors = {
     message: (d: {
       readonly subject: string
       readonly reason: string
-      /** True if the participant is unreachable or overloaded. A saga does not count such an attempt. */
+      /** True if the participant is down, overloaded or lacks the step. A saga does not count such an attempt. */
       readonly isUnavailable: boolean
       readonly status?: number
       readonly retryAfterMs?: number | undefined
@@ -781,7 +787,7 @@ const participantErrors = {
     outcome: 'applied',
     message: (d: { readonly subject: string; readonly reason: string }) =>
       `${d.subject}: the response is invalid: ${d.reason}`,
-    cause: 'The step ran, but the response is not valid JSON or does not match `schema`.',
+    cause: 'The step ran, but its result cannot be read exactly or does not match `schema`.',
     remedy: 'Correct the participant or the schema.',
   },
 } as const satisfies Record<string, ErrorKind>

@@ -18,6 +18,11 @@ export function withoutLogins(text: string): string {
   )
 }
 
+/** Hides a token that the other side has quoted in its answer. A short one could match other text. */
+export function withoutToken(text: string, token: string | undefined): string {
+  return token === undefined || token.length < 16 ? text : text.replaceAll(token, '***')
+}
+
 export interface HttpAddress {
   /** The URL without its login. */
   readonly url: string

@@ -73,7 +73,15 @@ export function encodeCompared(subject: string, value: unknown): string | null {
   return encode(subject, value, Number.POSITIVE_INFINITY, 'compared')
 }
 
-type Purpose = 'result' | 'input' | 'compared'
+/**
+ * Encodes a result for a reader in another language, which does not decode tags. A value that JSON can hold is
+ * written as that JSON, even if it has the key `$holdfast`.
+ */
+export function encodeForeign(subject: string, value: unknown): string {
+  return encode(subject, value, Number.POSITIVE_INFINITY, 'foreign') ?? 'null'
+}
+
+type Purpose = 'result' | 'foreign' | 'input' | 'compared'
 
 function encode(subject: string, value: unknown, maxBytes: number, purpose: Purpose): string | null {
   if (value === undefined) return null
@@ -93,16 +101,32 @@ function encode(subject: string, value: unknown, maxBytes: number, purpose: Purp
   return text
 }
 
-/** Decodes the result of `encodeResult`, or JSON that a program in another language wrote. */
+/** Decodes the result of `encodeResult`. Never pass it JSON that another program wrote. */
 export function decodeResult(text: string | null): unknown {
   if (text === null) return undefined
   const json: unknown = JSON.parse(text)
   return text.includes(TAG) ? fromJson(json, []) : json
 }
 
-/** Decodes a value that has arrived inside other JSON, such as a participant's response. */
+/** The header with which a participant announces that its result has tags. */
+export const TAGGED = { header: 'holdfast-encoding', value: 'tagged' } as const
+
+/**
+ * Decodes a value that has arrived with the header `TAGGED`, such as a participant's response.
+ * @throws PAYLOAD_INVALID if the value would expand when it is encoded again
+ */
 export function reviveResult(json: unknown): unknown {
-  return fromJson(json, [])
+  const value = fromJson(json, [])
+  const text = JSON.stringify(json ?? null)
+  if (!text.includes(`"${TAG}":"reference"`)) return value
+  // The encoder writes references only for a cycle. Without one, it would repeat each shared object.
+  try {
+    new Encoder(text.length, { purpose: 'result', usesReferences: false }).encode(value)
+  } catch (error) {
+    if (error === CIRCULAR) return value
+  }
+  const issues = [{ path: '$', message: 'its references would expand' }]
+  throw new HoldfastError('PAYLOAD_INVALID', { subject: 'result', issues })
 }
 
 class Inexact extends Error {}
@@ -161,7 +185,7 @@ class Encoder {
     const value = isLeaf(given) ? given : dataOf(given)
     if (typeof value !== 'object' || value === null) return primitiveToJson(value)
     if (isLeaf(value)) return leafToJson(value)
-    if (this.#purpose !== 'result') assertReadable(value)
+    if (this.#purpose === 'input' || this.#purpose === 'compared') assertReadable(value)
     this.#seen.set(given, this.#seen.size)
     const json = this.#container(value)
     if (!this.#usesReferences) this.#seen.delete(given)
@@ -179,7 +203,7 @@ class Encoder {
     const entries = Object.entries(value).filter(([, member]) =>
       this.#purpose === 'input' ? member !== undefined : isData(member),
     )
-    if (entries.some(([key]) => key === TAG || !isPlainText(key)))
+    if (this.#purpose !== 'foreign' && entries.some(([key]) => key === TAG || !isPlainText(key)))
       return tagged('Object', this.#entries(entries))
     return Object.fromEntries(entries.map(([key, member]) => [key, this.encode(member)]))
   }
@@ -219,7 +243,7 @@ function dataOf(value: object): unknown {
   if (typeof toJSON === 'function') return toJSON.call(value)
   if (types.isNativeError(value)) return { ...value, name: value.name, message: value.message }
   // A result of pg also holds the type parsers of its connection.
-  if ('_parsers' in value && 'rows' in value) {
+  if ('_parsers' in value && typeof Reflect.get(value, 'parseRow') === 'function') {
     const { command, rowCount, oid, rows, fields } = value as Record<string, unknown>
     return { command, rowCount, oid, rows, fields }
   }

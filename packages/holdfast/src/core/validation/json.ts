@@ -123,3 +123,23 @@ export function parseJsonOr(text: string, fallback: unknown): unknown {
     return fallback
   }
 }
+
+/** Returns the unchanged text of a member, or undefined if `json` is not a JSON object with that member. */
+export function memberText(json: string, name: string): string | undefined {
+  if (!Object.hasOwn(Object(parseJsonOr(json, undefined)), name)) return undefined
+  let found: string | undefined
+  let [depth, start, isInString, isWanted] = [0, json.indexOf('{') + 1, false, false]
+  for (const { 0: token, index } of json.matchAll(/\\.|["{}[\],:]/g)) {
+    if (token === '"') isInString = !isInString
+    if (isInString) continue
+    if (depth === 1 && ':,}'.includes(token)) {
+      const text = json.slice(start, index).trim()
+      if (isWanted) found = text
+      isWanted = token === ':' && JSON.parse(text) === name
+      start = index + 1
+    }
+    if ('{['.includes(token)) depth += 1
+    if ('}]'.includes(token)) depth -= 1
+  }
+  return found
+}

@@ -15,7 +15,7 @@ import {
   valueThat,
 } from '../../core/validation/option-schemas.ts'
 import type { IdGenerator } from '../../id/permuted-ids.ts'
-import { pem, token } from '../../primitives/thrift/secret-options.ts'
+import { acceptedTokens, pem } from '../../primitives/thrift/secret-options.ts'
 
 const Options = v.object({
   /** The port to listen on. Pass 0 to get a free port. */
@@ -25,8 +25,11 @@ const Options = v.object({
    * Default `127.0.0.1`.
    */
   host: v.optional(storedName(253), '127.0.0.1'),
-  /** The secret that clients must send, of 16 to 1,000 characters. Default: none. */
-  token: v.optional(token(16)),
+  /**
+   * The secret that clients must send, of 16 to 1,000 characters of printable ASCII. During a rotation, pass a
+   * list of the valid tokens. Default: none.
+   */
+  token: v.optional(acceptedTokens),
   /** The server's certificate and key, as PEM. Default: no TLS. */
   tls: v.optional(v.object({ cert: pem, key: pem }, 'must be { cert, key }')),
   /**
@@ -35,8 +38,8 @@ const Options = v.object({
    */
   allowPlaintext: v.optional(flag, false),
   /**
-   * The only sagas that clients can start, read and signal. The server does not run them: a worker does.
-   * Default: none.
+   * The only sagas that clients can start, read, signal and cancel. The server does not run them: a worker
+   * does. Default: none.
    */
   sagas: v.optional(valueThat<readonly WorkDefinition[]>('an array', Array.isArray), []),
   /** The engine that stores the clients' locks. By default, locks are kept in the store. */

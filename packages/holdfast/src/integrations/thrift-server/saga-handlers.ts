@@ -3,15 +3,16 @@ import { isHoldfastError } from '../../core/errors/errors.ts'
 import { anySignal } from '../../core/time/abort.ts'
 import { after } from '../../core/time/timer.ts'
 import { checkArguments, isCount, isName, show } from '../../core/validation/arguments.ts'
-import { encodeResult } from '../../core/validation/codec.ts'
-import { encodeJson } from '../../core/validation/json.ts'
-import { parseExactJson } from '../../primitives/thrift/exact-json.ts'
-import { readSaga, signalSaga, startSaga, type WireSaga } from '../../primitives/thrift/idl.ts'
+import { encodeForeign } from '../../core/validation/codec.ts'
+import { TEN_YEARS_MS } from '../../core/validation/option-schemas.ts'
+import { parseOptionalJson } from '../../primitives/thrift/exact-json.ts'
+import { cancelSaga, readSaga, signalSaga, startSaga, type WireSaga } from '../../primitives/thrift/idl.ts'
 import type { Store } from '../../store/store.ts'
 import type { AnySaga } from '../../workflows/saga/definition.ts'
 import { sagaHandle } from '../../workflows/saga/handle.ts'
 import { SAGA_ID_LENGTH_MAX } from '../../workflows/saga/journal/rows.ts'
 import { startAlone } from '../../workflows/saga/start.ts'
+import { startRequestedId } from '../../workflows/saga/start-requests.ts'
 import { firstLine } from './exceptions.ts'
 import { handler, type MethodHandler } from './handler.ts'
 import { DURATION_MAX_MS } from './options.ts'
@@ -22,15 +23,33 @@ export function sagaHandlers(store: Store, sagas: readonly AnySaga[]): MethodHan
 
   async function find(id: string): Promise<FoundSaga> {
     checkArguments('saga', isName('id', id, 500))
-    const [info] = await findSagas(store, [id], [...byName.keys()])
+    const read = () => findSagas(store, [id], [...byName.keys()])
+    const [info] = await read().catch(async (error: unknown) => {
+      if (!isHoldfastError(error, 'SAGA_NOT_FOUND')) throw error
+      // The client may just have committed the start, before any worker has seen it.
+      return findRequested(id, read)
+    })
     return info as FoundSaga
+  }
+
+  /** A database that is down delays no other, but the saga is reported as missing only if all have answered. */
+  async function findRequested(id: string, read: () => Promise<FoundSaga[]>): Promise<FoundSaga[]> {
+    const sources = new Set([store, ...sagas.flatMap(({ hooks }) => hooks?.otherStores ?? [])])
+    const searches = [...sources].map(async (source) => {
+      await startRequestedId({ source, target: store }, byName, id)
+      return read()
+    })
+    return Promise.any(searches).catch(({ errors }: AggregateError) => {
+      throw errors.find((error) => !isHoldfastError(error, 'SAGA_NOT_FOUND')) ?? errors[0]
+    })
   }
 
   /** Waits until the saga has ended or is stuck. */
   async function describeEnd({ id, name }: FoundSaga, signal: AbortSignal): Promise<WireSaga> {
     try {
       const output = await sagaHandle(store, id).result({ signal })
-      const outputJson = encodeResult('output', output, Number.POSITIVE_INFINITY) ?? 'null'
+      const outputJson =
+        byName.get(name)?.hooks?.outputJson(output as never) ?? encodeForeign('output', output)
       return { id, name, state: 'completed', outputJson }
     } catch (error) {
       if (isHoldfastError(error, 'SAGA_CANCELLED'))
@@ -45,13 +64,15 @@ export function sagaHandlers(store: Store, sagas: readonly AnySaga[]): MethodHan
   }
 
   return [
-    handler(startSaga, async ({ name, id, inputJson }) => {
+    handler(startSaga, async ({ name, id, inputJson, timeoutMs: limit }) => {
       const saga = byName.get(name)
       checkArguments('startSaga', saga !== undefined || `the server does not offer the saga ${show(name)}`)
       // The id makes a repeated call harmless. With debounce, the key does that.
       if (saga?.options.debounce === undefined)
         checkArguments('startSaga', isName('id', id, SAGA_ID_LENGTH_MAX))
-      return startAlone(store, saga as AnySaga, parseOptionalJson('input', inputJson), { id })
+      const timeoutMs = limit === undefined ? undefined : Number(limit)
+      checkArguments('startSaga', timeoutMs === undefined || isCount('timeoutMs', timeoutMs, 1, TEN_YEARS_MS))
+      return startAlone(store, saga as AnySaga, parseOptionalJson('input', inputJson), { id, timeoutMs })
     }),
     handler(readSaga, async ({ id, waitTimeoutMs = 0 }, signal) => {
       checkArguments('readSaga', isCount('waitTimeoutMs', waitTimeoutMs, 0, DURATION_MAX_MS))
@@ -75,16 +96,13 @@ export function sagaHandlers(store: Store, sagas: readonly AnySaga[]): MethodHan
       await find(id)
       return sendSignal(store, id, name, payload, signalId === undefined ? {} : { id: signalId })
     }),
+    handler(cancelSaga, async ({ id }) => {
+      await find(id)
+      return sagaHandle(store, id).cancel()
+    }),
   ]
 }
 
 function isOver({ state }: FoundSaga): boolean {
   return state !== 'running' && state !== 'compensating'
-}
-
-function parseOptionalJson(subject: string, json: string | undefined): unknown {
-  if (json === undefined) return undefined
-  const value = parseExactJson(subject, json)
-  encodeJson(subject, value, Number.POSITIVE_INFINITY) // a saga would accept 1e999 as Infinity
-  return value
 }

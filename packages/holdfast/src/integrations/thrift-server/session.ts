@@ -63,8 +63,8 @@ export class ThriftSession {
     if (request.name === authenticate.name) {
       const { token = '' } = request.body(authenticate.args)
       const expected = this.#service.settings.token
-      if (expected !== undefined && !timingSafeEqual(hashToken(token), hashToken(expected)))
-        return this.#reject(request)
+      const matches = (one: string) => timingSafeEqual(hashToken(token), hashToken(one))
+      if (expected !== undefined && ![expected].flat().some(matches)) return this.#reject(request)
       this.state = 'authenticated'
       return reply(request, authenticate, {})
     }

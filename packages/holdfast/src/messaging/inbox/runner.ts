@@ -149,7 +149,9 @@ export class HandlerRunner {
     if (isHoldfastError(error, 'TRANSACTION_ENDED')) work.abandoned = error
     const cause = isInvalid ? 'callback' : await this.#findCause(source, work, error, evidence)
     if (cause === 'lost') return { kind: 'dropped' }
-    if (cause === 'store') return this.#waitForStore(source, work, error)
+    if (cause === 'store') return this.#wait(source, work, error)
+    const kind = onFailure === 'skip' ? 'aside' : 'wait'
+    if (isHoldfastError(error, 'HANDLER_MISSING')) return this.#wait(source, work, error, kind)
     if (isInvalid || work.attempt >= retry.maxAttempts) return this.#storeDeadLetter(source, work, error)
     const waitMs = this.#life.pauseMs(work.attempt, retry)
     this.#report(source, work, error)
@@ -160,7 +162,7 @@ export class HandlerRunner {
       storeFailures: 0,
       counted: true,
     })
-    return { kind: onFailure === 'skip' ? 'aside' : 'wait', waitMs }
+    return { kind, waitMs }
   }
 
   /** Only a failure with the cause `callback` counts as an attempt. */
@@ -202,11 +204,13 @@ export class HandlerRunner {
     }
   }
 
-  #waitForStore(source: MessageSource, work: Work, error: unknown): Disposition {
+  /** Waits for the store, a service or a deploy, without counting an attempt. */
+  #wait(source: MessageSource, work: Work, error: unknown, kind: 'wait' | 'aside' = 'wait'): Disposition {
     const { retry } = this.#options
     work.storeFailures += 1
+    work.error = errorJson(error)
     this.#report(source, work, error)
-    return { kind: 'wait', waitMs: this.#life.pauseMs(work.storeFailures, retry) }
+    return { kind, waitMs: this.#life.pauseMs(work.storeFailures, retry) }
   }
 
   /**
@@ -249,7 +253,7 @@ export class HandlerRunner {
     } catch (second) {
       return (await this.#probe(source, work)) === 'lost'
         ? { kind: 'dropped' }
-        : this.#waitForStore(source, work, second)
+        : this.#wait(source, work, second)
     }
   }
 

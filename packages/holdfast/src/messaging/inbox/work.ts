@@ -17,7 +17,7 @@ export interface Work {
   error: string | null
   /** Set if an operator has given the message up, or its handler has ended the transaction. It does not run again. */
   abandoned?: Error | undefined
-  /** Consecutive failures of the store. */
+  /** Consecutive failures that cost no attempt: of the store, of a service, or for missing code. */
   storeFailures: number
   /** Consecutive attempts that lost their connection although the store was working. */
   losses: number

@@ -28,7 +28,7 @@ export function blame(
   return lost && !isTooSlow(error) && !isTooSlow(connection?.lost) ? 'connection' : 'callback'
 }
 
-const STORE_FAILURES: ReadonlySet<unknown> = new Set([
+export const STORE_FAILURES: ReadonlySet<unknown> = new Set([
   'STORE_UNAVAILABLE',
   'STORE_CLOSED',
   'STORE_BUSY',
@@ -39,9 +39,29 @@ function isStoreFailure(error: unknown): boolean {
   return STORE_FAILURES.has((error as { readonly code?: unknown } | undefined)?.code)
 }
 
+/** @public The build copies this list into the Python package. */
+export const TOO_SLOW_STATES: readonly string[] = ['25P03', '25P04']
+
 /** Returns true if PostgreSQL has ended the connection because this transaction exceeded a time limit. */
 export function isTooSlow(error: unknown): boolean {
   for (let e = error, depth = 0; e instanceof Error && depth < 8; e = e.cause, depth++)
-    if (['25P03', '25P04'].includes((e as { code?: string }).code ?? '')) return true
+    if (TOO_SLOW_STATES.includes((e as { code?: string }).code ?? '')) return true
   return false
+}
+
+const LOSSES_KEPT = 10_000
+
+/** Counts how many attempts of a call in a row have lost their connection. */
+export class LostConnections {
+  readonly #losses = new Map<string, number>()
+
+  /** Records a failed attempt. Returns true if the call has now lost `LOSSES_MAX` connections in a row. */
+  record(key: string, isLost: boolean): boolean {
+    const losses = (this.#losses.get(key) ?? 0) + 1
+    this.#losses.delete(key)
+    if (!isLost) return false
+    if (this.#losses.size >= LOSSES_KEPT) this.#losses.clear()
+    this.#losses.set(key, losses)
+    return losses >= LOSSES_MAX
+  }
 }

@@ -85,6 +85,7 @@ export function runForRequest<T>(
   store: Store,
   timeoutMs: number,
   attempt: (supervisor: Supervisor) => Promise<T>,
+  evidence: Evidence = { hasBegun: false },
 ): Promise<T> {
   const reason = `no connection has become free for ${REQUEST_WAIT_MS} ms`
   const wait = new Deadline(
@@ -93,7 +94,7 @@ export function runForRequest<T>(
     undefined,
   )
   return runApplicationCode(
-    { turns: [turnsOfRequests(store)], signal: wait.signal, timeoutMs },
+    { turns: [turnsOfRequests(store)], signal: wait.signal, timeoutMs, evidence },
     attempt,
   ).finally(() => wait.clear())
 }

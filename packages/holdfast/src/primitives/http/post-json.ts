@@ -4,9 +4,9 @@
  * - It follows no redirect, which would send the body and the credentials to another address.
  * - It stops reading at a size limit, which applies after decompression.
  * - One time limit covers connecting, sending and reading.
- * - Its errors contain no header value, login or query.
+ * - Its errors contain no header value, login or query, and it hides the token if a failure quotes it.
  */
-import type { HttpAddress } from '../../core/text/secrets.ts'
+import { type HttpAddress, withoutToken } from '../../core/text/secrets.ts'
 import { anySignal } from '../../core/time/abort.ts'
 import { readBody } from '../../core/validation/read-body.ts'
 
@@ -35,9 +35,10 @@ export interface HttpAnswer {
 export async function postJson(address: HttpAddress, options: PostOptions): Promise<HttpAnswer> {
   const { body, timeoutMs, maxAnswerBytes, signal, fetch: send = globalThis.fetch } = options
   try {
+    const headers = mergeHeaders(address.headers, options.headers ?? {}, JSON_HEADERS)
     const response = await send(address.url, {
       method: 'POST',
-      headers: mergeHeaders(address.headers, options.headers ?? {}, JSON_HEADERS),
+      headers,
       body,
       redirect: 'manual',
       signal: anySignal(signal, AbortSignal.timeout(timeoutMs)) as AbortSignal,
@@ -45,7 +46,9 @@ export async function postJson(address: HttpAddress, options: PostOptions): Prom
     const bytes = await readBody(response, maxAnswerBytes)
     if (bytes === undefined && response.ok)
       throw new Error(`the response has more than ${maxAnswerBytes} bytes`)
-    return { status: response.status, headers: response.headers, text: new TextDecoder().decode(bytes) }
+    const token = response.ok ? undefined : headers.authorization?.replace(/^\w+ /, '')
+    const text = withoutToken(new TextDecoder().decode(bytes), token)
+    return { status: response.status, headers: response.headers, text }
   } catch (cause) {
     throw new NoAnswerError(address, cause)
   }

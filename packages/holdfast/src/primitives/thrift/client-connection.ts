@@ -1,5 +1,7 @@
 import { connect, isIP, type Socket } from 'node:net'
 import { connect as connectTls } from 'node:tls'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { withoutToken } from '../../core/text/secrets.ts'
 import { type Deferred, deferred } from '../../core/time/deferred.ts'
 import { decodeThriftMessage, encodeThriftMessage, KIND, malformedFrame } from './binary.ts'
 import { Frames, inTransport, type Transport } from './frames.ts'
@@ -33,6 +35,7 @@ export class ClientConnection {
   readonly socket: Socket
   /** True if the server has sent anything on this connection. */
   hasReceived = false
+  isClosedByServer = false
   readonly #transport: Transport
   readonly #frames = new Frames()
   #waiting: { readonly reply: Deferred<Buffer>; readonly limitBytes: number } | undefined
@@ -46,14 +49,18 @@ export class ClientConnection {
     this.socket = tls
       ? connectTls({ ...tls, host, port, servername }, opened.resolve)
       : connect({ host, port }, opened.resolve)
-    const fail = (error: Error): void => {
+    const fail = (error: NodeJS.ErrnoException): void => {
+      this.isClosedByServer ||= error.code === 'ECONNRESET' || error.code === 'EPIPE'
       opened.reject(error)
       this.#waiting?.reply.reject(error)
     }
     this.socket
       .setNoDelay()
       .on('data', (chunk: Buffer) => this.#receive(chunk))
-      .on('end', () => this.close())
+      .on('end', () => {
+        this.isClosedByServer = true
+        this.close()
+      })
       .on('error', fail)
       .on('close', () => fail(new Error('the connection was closed')))
   }
@@ -70,6 +77,7 @@ export class ClientConnection {
     if (this.socket.destroyed) throw new Error('the connection was closed')
     this.#sequence = (this.#sequence + 1) | 0
     const header = { name: method.name, kind: KIND.call, sequence: this.#sequence }
+    const { token } = args as { readonly token?: string }
     const reply = deferred<Buffer>()
     this.#waiting = { reply, limitBytes }
     try {
@@ -77,15 +85,18 @@ export class ClientConnection {
       const { kind, name, sequence, body } = decodeThriftMessage(await reply.promise)
       if (kind === KIND.exception) {
         const { type, message = `type ${type}` } = body(applicationException)
-        throw new Error(
-          type === UNKNOWN_METHOD
-            ? `the service does not have the method ${method.name}; in Python, add it with holdfast_client.thrift.extend`
-            : `application exception: ${message.slice(0, 200)}`,
-        )
+        if (type !== UNKNOWN_METHOD)
+          throw new Error(`application exception: ${withoutToken(message, token).slice(0, 200)}`)
+        throw new HoldfastError('HANDLER_MISSING', {
+          reason: `the service does not have the method ${method.name}; in Python, add it with holdfast_client.thrift.extend`,
+        })
       }
       if (kind !== KIND.reply || name !== header.name || sequence !== header.sequence)
         throw malformedFrame('it is not the reply to this call')
-      return body(method.reply)
+      const answer = body(method.reply)
+      for (const field of Object.values(answer) as { message?: string }[])
+        if (field?.message !== undefined) field.message = withoutToken(field.message, token)
+      return answer
     } catch (error) {
       this.close()
       throw error

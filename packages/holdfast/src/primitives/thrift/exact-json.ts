@@ -1,4 +1,5 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
+import { encodeJson } from '../../core/validation/json.ts'
 
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|\d[\d.eE+-]*/g
 
@@ -20,5 +21,13 @@ export function parseExactJson(subject: string, text: string): unknown {
     if (/^\d{16,}$/.test(token) && String(Number(token)) !== token)
       throw invalid('an integer beyond 2^53 would be rounded; send it as a string')
   }
+  return value
+}
+
+/** Parses the input or a signal of a saga. @throws PAYLOAD_INVALID */
+export function parseOptionalJson(subject: string, json: string | undefined): unknown {
+  if (json === undefined) return undefined
+  const value = parseExactJson(subject, json)
+  encodeJson(subject, value, Number.POSITIVE_INFINITY) // a saga would accept 1e999 as Infinity
   return value
 }

@@ -68,6 +68,7 @@ const eventStruct = struct(
 export const holdfastEvent = method(
   'holdfastEvent',
   struct({ event: [1, eventStruct] }, { token: [2, string] }),
+  bool,
 )
 
 const sagaStruct = struct(
@@ -95,7 +96,7 @@ export const authenticate = method('authenticate', struct({}, { token: [1, strin
 export const health = method('health', struct({}), bool)
 export const startSaga = method(
   'startSaga',
-  struct({ name: [1, string] }, { id: [2, string], inputJson: [3, string] }),
+  struct({ name: [1, string] }, { id: [2, string], inputJson: [3, string], timeoutMs: [4, i64] }),
   string,
 )
 export const readSaga = method(
@@ -108,6 +109,7 @@ export const signalSaga = method(
   struct({ id: [1, string], name: [2, string] }, { signalId: [3, string], payloadJson: [4, string] }),
   bool,
 )
+export const cancelSaga = method('cancelSaga', struct({ id: [1, string] }), bool)
 export const acquireLock = method(
   'acquireLock',
   struct({ name: [1, string] }, { ttlMs: [2, i32], waitTimeoutMs: [3, i32], owner: [4, string] }),

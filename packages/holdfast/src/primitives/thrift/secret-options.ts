@@ -6,9 +6,26 @@ export const pem = v.custom<string | Buffer>(
   'must be the content of a PEM file, as a string or a Buffer',
 )
 
-export function token(lengthMin: number) {
-  return v.custom<string>(
-    (value) => typeof value === 'string' && value.length >= lengthMin && value.length <= 1_000,
-    `must be a string of ${lengthMin} to 1000 characters`,
-  )
+/** An HTTP header cannot carry other characters, and drops spaces at the ends. */
+const TOKEN = /^(?! )[ -~]{1,1000}(?<! )$/
+
+function isToken(value: unknown, lengthMin: number): boolean {
+  return typeof value === 'string' && value.length >= lengthMin && TOKEN.test(value)
 }
+
+function describeToken(lengthMin: number): string {
+  return `a string of ${lengthMin} to 1000 characters of printable ASCII, without a line break or a space at an end`
+}
+
+export function token(lengthMin: number) {
+  return v.custom<string>((value) => isToken(value, lengthMin), `must be ${describeToken(lengthMin)}`)
+}
+
+/** The token that a server accepts, or several during a rotation. An empty list is refused. */
+export const acceptedTokens = v.custom<string | readonly string[]>(
+  (value) => {
+    const all = [value].flat()
+    return all.length > 0 && all.every((one) => isToken(one, 16))
+  },
+  `must be ${describeToken(16)}, or a list of such strings`,
+)

@@ -118,6 +118,11 @@ const TABLE: Readonly<Record<string, ErrorFactory>> = {
     ),
 }
 
+const MISSING_RELATION = ['42P01', '3F000']
+
+/** @public The build translates each of these, to generate the table of the Python package. */
+export const SQL_STATES = [...Object.keys(TABLE), ...MISSING_RELATION]
+
 /** Errors of the socket and of the driver itself, which carry no SQLSTATE. */
 const LOST = new Set([
   'ECONNREFUSED',
@@ -148,7 +153,7 @@ export function translatePostgresError(error: unknown, phase: RequestPhase): unk
     }
     return error
   }
-  if (code === '42P01' || code === '3F000') {
+  if (MISSING_RELATION.includes(code ?? '')) {
     // Accept any quotation marks around the table name, because they depend on the server's language.
     const missing = new RegExp(`[^\\w$]${TABLE_PREFIX}(\\w+)[^\\w\\s.]`).exec(error.message)?.[1]
     if (missing !== undefined)

@@ -15,6 +15,7 @@ import type { RunOptions } from '../two-phase/options.ts'
 import type { TwoPhase } from '../two-phase/two-phase.ts'
 import type { RetryPolicy } from './attempts/retry-policy.ts'
 import type { AttemptContext } from './attempts/single-attempt.ts'
+import type { SagaHooks } from './hooks.ts'
 import type { Guard } from './journal/journal-statements.ts'
 
 /** A saga definition, as the engine needs it: a named durable function and its checked options. */
@@ -23,6 +24,7 @@ export interface AnySaga {
   readonly options: ResolvedSagaOptions
   /** True if the definition has a concurrency or rate limit. */
   readonly isLimited: boolean
+  readonly hooks?: SagaHooks
   // biome-ignore lint/suspicious/noExplicitAny: sagas of any input
   readonly code: (s: SagaContext, input: any) => Promise<unknown>
 }

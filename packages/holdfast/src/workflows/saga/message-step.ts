@@ -3,7 +3,7 @@ import * as v from 'valibot'
 import { CONTEXT_HEADER } from '../../core/context/carrier.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
-import { encodeResult, reviveResult } from '../../core/validation/codec.ts'
+import { encodeResult, reviveResult, TAGGED } from '../../core/validation/codec.ts'
 import { parseJsonOr } from '../../core/validation/json.ts'
 import { storedName } from '../../core/validation/option-schemas.ts'
 import type { Message } from '../../messaging/broker/broker.ts'
@@ -90,7 +90,7 @@ export function replyMessage(replyTo: string, reply: unknown): OutboundMessage {
     topic,
     key: replyKey(saga),
     payload: { type: 'reply', data: text === null ? undefined : JSON.parse(text) },
-    headers: { [MESSAGE_HEADERS.saga]: saga, [MESSAGE_HEADERS.step]: step },
+    headers: { [MESSAGE_HEADERS.saga]: saga, [MESSAGE_HEADERS.step]: step, [TAGGED.header]: TAGGED.value },
   }
 }
 
@@ -111,7 +111,10 @@ export async function deliverReply(
   return insertReply(tx, saga, step, {
     id: message.id,
     sentAtMs: message.publishedAtMs,
-    payload: encodeSagaResult('a reply', reviveResult(data)),
+    payload: encodeSagaResult(
+      'a reply',
+      message.headers[TAGGED.header] === TAGGED.value ? reviveResult(data) : data,
+    ),
   })
 }
 

@@ -50,6 +50,8 @@ export interface Warning {
     | 'two-phase'
     | 'saga'
     | 'mismatch'
+    | 'handler'
+    | 'start'
     | 'interrupted'
     | 'snapshot'
     | 'schedule'

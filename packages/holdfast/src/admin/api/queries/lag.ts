@@ -22,6 +22,7 @@ import { toReason } from '../paging/content.ts'
 import { countGroups, findKeys, keyRows, mergeGroups } from '../paging/groups.ts'
 import type { BoundedReader } from '../paging/reader.ts'
 import { BLOCKED, DELAYED, PARKED, READY } from './delivery.ts'
+import { START_REQUESTS } from './missing-code.ts'
 import { summarizeSagas } from './saga-summaries.ts'
 import { UNFINISHED } from './sagas.ts'
 import { readTwoPhase } from './two-phase.ts'
@@ -34,7 +35,11 @@ const PARTS = {
   queue: ofQueue,
   inbox: ofParked,
   'dead-letter': ofRequestedRetries,
-  saga: async (reader: BoundedReader) => [...(await ofSagas(reader)), ...(await ofSchedules(reader))],
+  saga: async (reader: BoundedReader) => [
+    ...(await ofSagas(reader)),
+    ...(await ofRequestedStarts(reader)),
+    ...(await ofSchedules(reader)),
+  ],
   'two-phase': ofTwoPhase,
 }
 
@@ -148,6 +153,12 @@ async function ofRequestedRetries(reader: BoundedReader): Promise<Lag[]> {
     lagOf('consumer', groupOf(source), oldestAgeMs, 'The retry of a dead letter waits for the consumer', {
       topic,
     }),
+  )
+}
+
+async function ofRequestedStarts(reader: BoundedReader): Promise<Lag[]> {
+  return (await countGroups(reader, START_REQUESTS)).groups.map(({ key: { name }, oldestAgeMs }) =>
+    lagOf('saga', name, oldestAgeMs, 'A start from SQL or Python waits for a worker with this definition'),
   )
 }
 

@@ -137,7 +137,7 @@ function selectOf({ table }: Store, state: MessageState): Sql {
         from ${table('outbox_parked')} as m`
     case 'parked':
       return sql`${common}, scope as source, parked_at_ms as since_ms, sequence as place, attempt - 1 as failures, error,
-        case when attempt > 1 then due_at_ms end as due_ms from ${table('inbox_parked')}`
+        case when attempt > 1 or error is not null then due_at_ms end as due_ms from ${table('inbox_parked')}`
     case 'queued':
       return sql`select g.topic, p.partition_no, message_id, message_key, payload, headers, 'inbox/' || group_name as source,
         p.appended_at_ms as since_ms, p.log_offset as place, cast(null as bigint) as due_ms, ${unfailed}

@@ -1,12 +1,14 @@
 import { type Logger, toLog } from '../../../core/diagnostics/log.ts'
-import { isHoldfastError } from '../../../core/errors/errors.ts'
+import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
 import type { Stored } from '../../../core/validation/codec.ts'
-import { encodeResult } from '../../../core/validation/codec.ts'
+import { encodeResult, TAGGED } from '../../../core/validation/codec.ts'
 import { isUnread, readBody } from '../../../core/validation/read-body.ts'
 import { checkSchema, type StandardSchemaV1 } from '../../../core/validation/standard-schema.ts'
+import { type Evidence, LostConnections } from '../../../primitives/callback/blame.ts'
 import { runForRequest } from '../../../primitives/callback/run-application-code.ts'
 import { applicationTx } from '../../../store/orm/application-tx.ts'
 import type { BegunTransaction } from '../../../store/store.ts'
+import { isOutage } from '../outage.ts'
 import type { Participant, StepContext } from '../participant.ts'
 import { isForward, type StepPhase } from '../step.ts'
 import { answerOfError, invalidCall, readStepHeaders, STEP_HEADERS } from './wire.ts'
@@ -25,7 +27,7 @@ export type StepHandler<Input, Tx = BegunTransaction, Result = unknown, Forward 
  * succeed.
  */
 export interface HttpStep<Input = unknown, Tx = BegunTransaction, Result = unknown> {
-  /** If set, the endpoint rejects calls with any other step name. */
+  /** If set, calls with any other step name wait for a deploy that serves them. */
   readonly step?: string
   /** Validates the input of `do` and `try`. Invalid input is rejected with STEP_INVALID. */
   readonly schema?: StandardSchemaV1<unknown, Input>
@@ -55,44 +57,65 @@ export function stepRoute<Input, Tx = BegunTransaction, Result = unknown>(
   log?: Logger,
 ): (request: Request) => Promise<Response> {
   const step = given as HttpStep
+  const losses = new LostConnections()
   return async (request) => {
+    const evidence: Evidence = { hasBegun: false }
     try {
-      const { kind, result = null } = await performRequest(participant, step, request)
+      const { kind, result = null } = await performRequest(participant, step, request, evidence)
       const body = `{"result":${encodeResult('the result', result, Number.POSITIVE_INFINITY)}}`
-      return respond(200, body, kind === 'done' ? {} : { [STEP_HEADERS.repeated]: 'true' })
+      return respond(200, body, {
+        [TAGGED.header]: TAGGED.value,
+        ...(kind !== 'done' && { [STEP_HEADERS.repeated]: 'true' }),
+      })
     } catch (error) {
-      return answerError(error, log)
+      const key = [STEP_HEADERS.saga, STEP_HEADERS.step, STEP_HEADERS.phase]
+        .map((name) => request.headers.get(name))
+        .join(' ')
+      return answerError(error, isOutage(error, evidence, losses, key), log)
     }
   }
 }
 
 /** Returns the HTTP response for an error. Logs the error if the status is 5xx. */
-function answerError(error: unknown, log?: Logger): Response {
-  const { status, body, retryAfterS } = answerOfError(error)
+function answerError(error: unknown, mustWait: boolean, log?: Logger): Response {
+  const { status, body, retryAfterS } = answerOfError(error, mustWait)
   if (status >= 500) toLog(log).error('a step failed', { error })
   const headers: Record<string, string> = retryAfterS === undefined ? {} : { 'retry-after': `${retryAfterS}` }
   if (status === 405) headers.allow = 'POST'
   return respond(status, JSON.stringify(body), headers)
 }
 
-async function performRequest(participant: Participant, step: HttpStep, request: Request) {
+async function performRequest(
+  participant: Participant,
+  step: HttpStep,
+  request: Request,
+  evidence: Evidence,
+) {
   if (request.method !== 'POST') throw invalidCall('the method must be POST', { status: 405 })
   const call = readStepHeaders((name) => request.headers.get(name) ?? undefined)
   if (step.step !== undefined && step.step !== call.step) {
-    throw invalidCall(`this endpoint serves only the step "${step.step}"`, { status: 404 })
+    throw new HoldfastError('HANDLER_MISSING', {
+      reason: `this endpoint serves only the step "${step.step}"`,
+    })
   }
   const handler = step[call.phase]
   if (handler === undefined) {
-    throw invalidCall(`this step does not have the phase "${call.phase}"`, { status: 404 })
+    throw new HoldfastError('HANDLER_MISSING', {
+      reason: `this step does not have the phase "${call.phase}"`,
+    })
   }
   const input = await readInput(step, call.phase, request)
-  return runForRequest(participant.store, step.timeoutMs ?? 10_000, (supervisor) =>
-    participant.transaction(
-      call,
-      (tx, context) =>
-        supervisor.call([tx], () => handler(applicationTx(tx), input, context as StepContext<never>)),
-      supervisor.limits,
-    ),
+  return runForRequest(
+    participant.store,
+    step.timeoutMs ?? 10_000,
+    (supervisor) =>
+      participant.transaction(
+        call,
+        (tx, context) =>
+          supervisor.call([tx], () => handler(applicationTx(tx), input, context as StepContext<never>)),
+        supervisor.limits,
+      ),
+    evidence,
   )
 }
 

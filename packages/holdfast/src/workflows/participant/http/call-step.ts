@@ -2,24 +2,24 @@ import * as v from 'valibot'
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import { parseHttpAddress } from '../../../core/text/secrets.ts'
 import { throwIfAborted } from '../../../core/time/abort.ts'
-import { systemClock } from '../../../core/time/clock.ts'
 import { checkArguments, isObject, isUrl } from '../../../core/validation/arguments.ts'
-import { reviveResult } from '../../../core/validation/codec.ts'
-import { encodeJson, parseJsonOr } from '../../../core/validation/json.ts'
+import { TAGGED } from '../../../core/validation/codec.ts'
+import { encodeJson, memberText } from '../../../core/validation/json.ts'
 import {
   type EntriesOf,
   functionOf,
   resolveOptions,
   valueThat,
 } from '../../../core/validation/option-schemas.ts'
-import { checkSchema, type StandardSchemaV1 } from '../../../core/validation/standard-schema.ts'
+import type { StandardSchemaV1 } from '../../../core/validation/standard-schema.ts'
 import { type HttpAnswer, type NoAnswerError, postJson } from '../../../primitives/http/post-json.ts'
 import { remoteCallEntries } from '../call-options.ts'
 import { isOutOfOrderCode, type RefusalDetails } from '../errors.ts'
 import type { StepOutcome } from '../participant.ts'
-import { describeStepCall, isForward, type StepCall } from '../step.ts'
-import { retryAfterMs } from './retry-after.ts'
-import { invalidCall, STEP_HEADERS, type StepErrorBody, stepHeaders } from './wire.ts'
+import { describeStepCall, type StepCall } from '../step.ts'
+import { decodeAnswer, type StepAnswer } from '../step-answer.ts'
+import { errorIn, httpFailure, noHttpAnswer } from '../unanswered.ts'
+import { invalidCall, STEP_HEADERS, stepHeaders } from './wire.ts'
 
 export interface CallStepOptions<Result> extends StepCall {
   /** Sent as JSON. Default null. */
@@ -51,8 +51,8 @@ const Options = v.object({
  *
  * @throws STEP_REFUSED, STEP_COMPENSATED, STEP_CONFIRMED, STEP_NOT_TRIED, STALE_EPOCH or STEP_INVALID if the
  * participant responds with that code
- * @throws STEP_UNANSWERED if no response arrives, or if the response reports any other error
- * @throws STEP_ANSWER_INVALID (outcome `applied`) if the result is missing or does not match `schema`
+ * @throws STEP_UNANSWERED if no response arrives, or if it has another error or no result
+ * @throws STEP_ANSWER_INVALID (outcome `applied`) if the result does not match `schema`, or would be rounded
  * @throws the reason of `signal` if it was aborted before the request was sent
  * @example
  * ```ts
@@ -67,11 +67,19 @@ export async function callStep<Result = unknown>(
 ): Promise<StepOutcome<Result>> {
   checkArguments('callStep', isUrl('url', url), isObject('options', options))
   const call = resolveOptions('callStep', Options, options)
-  const { input, signal, timeoutMs, headers, maxPayloadBytes, fetch } = call
-  const { schema } = options
+  const inputJson = encodeJson(`input of ${describeStepCall(call)}`, call.input, 100_000_000)
+  return decodeAnswer(call, await sendHttpStep(url, inputJson, call), options.schema)
+}
+
+/** Like `callStep`, with the input and the result as JSON text. */
+export async function sendHttpStep(
+  url: string | URL,
+  body: string,
+  call: Omit<v.InferOutput<typeof Options>, 'input'>,
+): Promise<StepAnswer> {
+  const { signal, timeoutMs, headers, maxPayloadBytes, fetch } = call
   const address = parseHttpAddress(url)
   const subject = describeStepCall(call)
-  const body = encodeJson(`input of ${subject}`, input, 100_000_000)
   throwIfAborted(signal)
   const response = await postJson(address, {
     body,
@@ -81,56 +89,22 @@ export async function callStep<Result = unknown>(
     signal,
     fetch,
   }).catch((error: NoAnswerError) => {
-    throw unanswered(subject, error)
+    throw noHttpAnswer(subject, error)
   })
-  const parsed = parseJsonOr(response.text, undefined)
-  if (response.status !== 200)
-    throw errorOf(subject, address.shown, call, response, parsed as Partial<StepErrorBody> | undefined)
-  if (typeof parsed !== 'object' || parsed === null || !('result' in parsed))
-    throw new HoldfastError('STEP_ANSWER_INVALID', {
-      subject: subject,
-      reason: 'the field "result" is missing',
-    })
-  const kind = response.headers.get(STEP_HEADERS.repeated) === 'true' ? 'repeated' : 'done'
-  try {
-    const result = reviveResult(parsed.result)
-    if (schema === undefined || !isForward(call.phase))
-      return { kind, result: (result ?? undefined) as Result }
-    return { kind, result: await checkSchema(`result of ${subject}`, schema, result) }
-  } catch (cause) {
-    throw new HoldfastError(
-      'STEP_ANSWER_INVALID',
-      { subject: subject, reason: (cause as Error).message },
-      { cause },
-    )
+  const resultJson = response.status === 200 ? memberText(response.text, 'result') : undefined
+  if (resultJson === undefined) throw errorOf(subject, address.shown, call, response)
+  return {
+    resultJson,
+    repeated: response.headers.get(STEP_HEADERS.repeated) === 'true',
+    isTagged: response.headers.get(TAGGED.header) === TAGGED.value,
   }
 }
 
-/** Responses that mean "retry later". */
-export const UNAVAILABLE_STATUSES: readonly number[] = [429, 502, 503, 504]
-
-export function unanswered(
-  subject: string,
-  { message, isUnavailable, isUnsent, cause }: NoAnswerError,
-): Error {
-  return new HoldfastError(
-    'STEP_UNANSWERED',
-    { subject, reason: message, isUnavailable },
-    { cause, outcome: isUnsent ? 'not-applied' : 'unknown' },
-  )
-}
-
 /** Converts a response to an error. Ignores the body's error code if it does not match the HTTP status. */
-function errorOf(
-  subject: string,
-  shown: string,
-  call: StepCall,
-  response: HttpAnswer,
-  body: Partial<StepErrorBody> | undefined,
-): Error {
+function errorOf(subject: string, shown: string, call: StepCall, response: HttpAnswer): Error {
   const { status } = response
-  const error = typeof body?.error === 'object' && body.error !== null ? body.error : undefined
-  if (status === 409 && error?.code === 'STEP_REFUSED') {
+  const error = errorIn(response)
+  if (status === 409 && error.code === 'STEP_REFUSED') {
     const { reason, message, details } = error
     return new HoldfastError('STEP_REFUSED', {
       reason: typeof reason === 'string' ? reason : 'refused',
@@ -138,23 +112,16 @@ function errorOf(
       ...(typeof details === 'object' && details !== null ? { details: details as RefusalDetails } : {}),
     })
   }
-  if (status === 410 && isOutOfOrderCode(error?.code))
+  if (status === 410 && isOutOfOrderCode(error.code))
     return new HoldfastError(error.code, { subject: subject })
-  if (status === 412 && error?.code === 'STALE_EPOCH') {
+  if (status === 412 && error.code === 'STALE_EPOCH') {
     const { currentEpoch } = error
-    const current = /^\d{1,19}$/.test(currentEpoch ?? '') ? BigInt(currentEpoch as string) : undefined
+    const current = /^\d{1,19}$/.test(String(currentEpoch)) ? BigInt(currentEpoch as string) : undefined
     return new HoldfastError('STALE_EPOCH', { subject: subject, presented: call.epoch, current })
   }
-  if (status === 500 && error?.code === 'TRANSACTION_ENDED') return new HoldfastError(error.code, undefined)
-  const isRejection = status >= 400 && status < 500 && status !== 408 && status !== 429
+  const isRejection = status >= 400 && status < 500 && ![404, 408, 429].includes(status)
   // Other 4xx responses can be retried, because they might come from a proxy during a deployment.
-  if (isRejection && error?.code === 'STEP_INVALID')
+  if (isRejection && error.code === 'STEP_INVALID')
     return invalidCall(`${subject}: ${error.message ?? `the participant answered ${status}`}`, { status })
-  return new HoldfastError('STEP_UNANSWERED', {
-    subject: subject,
-    reason: `${shown} answered ${status}`,
-    status,
-    isUnavailable: UNAVAILABLE_STATUSES.includes(status),
-    retryAfterMs: retryAfterMs(response.headers, systemClock.now()),
-  })
+  return httpFailure(subject, shown, response, 'the field "result"')
 }

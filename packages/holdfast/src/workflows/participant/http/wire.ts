@@ -97,24 +97,19 @@ function decodeHeader(name: string, text: string): string {
   }
 }
 
-const BUSY_CODES: ReadonlySet<string> = new Set([
-  'SERIALIZATION_FAILURE',
-  'DEADLOCK',
-  'STORE_BUSY',
-  'ROW_LOCKED',
-  'LOCK_TIMEOUT',
-  'TRANSACTION_TIMEOUT',
-  'STORE_UNAVAILABLE',
-  'STORE_CLOSED',
-  'COMMIT_UNKNOWN',
-])
-
 /** Maps an error to a response. Hides the messages of unexpected errors, which may contain private data. */
-export function answerOfError(error: unknown): {
+export function answerOfError(
+  error: unknown,
+  isOutage: boolean,
+): {
   readonly status: number
   readonly body: StepErrorBody
   readonly retryAfterS?: number
 } {
+  if (isOutage) {
+    const message = 'the database is busy or unavailable; the step may have run, but it is safe to retry'
+    return { status: 503, body: { error: { code: 'STEP_BUSY', message } }, retryAfterS: 1 }
+  }
   if (!isHoldfastError(error)) return internalError()
   const { code, message } = error
   if (isHoldfastError(error, 'STEP_REFUSED')) {
@@ -137,18 +132,7 @@ export function answerOfError(error: unknown): {
     return { status, body: { error: { code, message, ...(issues && { issues }) } } }
   }
   if (code === 'TRANSACTION_ENDED') return { status: 500, body: { error: { code, message } } }
-  if (BUSY_CODES.has(code)) {
-    return {
-      status: 503,
-      body: {
-        error: {
-          code: 'STEP_BUSY',
-          message: 'the database is busy or unavailable; the step may have run, but it is safe to retry',
-        },
-      },
-      retryAfterS: 1,
-    }
-  }
+  if (code === 'HANDLER_MISSING') return { status: 404, body: { error: { code, message } } }
   return internalError()
 }
 

@@ -1,13 +1,9 @@
 import * as v from 'valibot'
 import { HoldfastError } from '../../../core/errors/errors.ts'
-import { messageOf } from '../../../core/errors/thrown.ts'
 import { isName } from '../../../core/validation/arguments.ts'
-import { reviveResult } from '../../../core/validation/codec.ts'
-import { encodeJson } from '../../../core/validation/json.ts'
+import { encodeJson, parseJsonOr } from '../../../core/validation/json.ts'
 import { type EntriesOf, resolveOptions, storedName } from '../../../core/validation/option-schemas.ts'
-import { checkSchema } from '../../../core/validation/standard-schema.ts'
 import type { ThriftClientTls } from '../../../primitives/thrift/client-connection.ts'
-import { parseExactJson } from '../../../primitives/thrift/exact-json.ts'
 import { type Exceptions, holdfastStep } from '../../../primitives/thrift/idl.ts'
 import { pem, token } from '../../../primitives/thrift/secret-options.ts'
 import { remoteCallEntries } from '../call-options.ts'
@@ -15,7 +11,9 @@ import { isOutOfOrderCode, type RefusalDetails } from '../errors.ts'
 import type { CallStepOptions } from '../http/call-step.ts'
 import { invalidCall } from '../http/wire.ts'
 import type { StepOutcome } from '../participant.ts'
-import { describeStepCall, isForward } from '../step.ts'
+import { describeStepCall } from '../step.ts'
+import { decodeAnswer, type StepAnswer } from '../step-answer.ts'
+import { thriftFailure } from '../unanswered.ts'
 import { sendThriftCall } from './send.ts'
 import { type ParsedThriftTarget, parseThriftTarget } from './target.ts'
 
@@ -60,29 +58,29 @@ export async function callThriftStep<Result = unknown>(
   options: CallThriftStepOptions<Result>,
 ): Promise<StepOutcome<Result>> {
   const resolved = resolveOptions('callThriftStep', Options, options)
+  const inputJson = encodeJson(`input of ${describeStepCall(resolved)}`, resolved.input, 100_000_000)
+  return decodeAnswer(resolved, await sendThriftStep(url, inputJson, resolved), options.schema)
+}
+
+/** Like `callThriftStep`, with the input and the result as JSON text. */
+export async function sendThriftStep(
+  url: string | URL,
+  inputJson: string,
+  resolved: Omit<v.InferOutput<typeof Options>, 'input'>,
+): Promise<StepAnswer> {
   const target = parseThriftTarget(url, resolved.tls)
   const subject = describeStepCall(resolved)
-  const { saga, step, phase, epoch, input, token } = resolved
-  const inputJson = encodeJson(`input of ${subject}`, input, 100_000_000)
+  const { saga, step, phase, epoch, token } = resolved
   const applied = resolved.applied || undefined
   const call = { action: target.action, saga, step, phase, epoch, inputJson, applied }
   const reply = await sendThriftCall(target, holdfastStep, { call, token }, { ...resolved, subject })
-  if (reply.success === undefined) throw errorOf(subject, target, resolved.epoch, reply)
-  const { resultJson, repeated } = reply.success
-  const kind = repeated ? 'repeated' : 'done'
-  try {
-    // The saga ignores the result of a compensation or confirmation, so do not validate that result.
-    if (!isForward(resolved.phase)) return { kind, result: JSON.parse(resultJson) ?? undefined }
-    const result = reviveResult(parseExactJson('result', resultJson))
-    if (options.schema === undefined) return { kind, result: (result ?? undefined) as Result | undefined }
-    return { kind, result: await checkSchema('result', options.schema, result) }
-  } catch (cause) {
-    throw new HoldfastError('STEP_ANSWER_INVALID', { subject: subject, reason: messageOf(cause) }, { cause })
-  }
+  if (reply.success === undefined || parseJsonOr(reply.success.resultJson, undefined) === undefined)
+    throw errorOf(subject, target, resolved.epoch, reply)
+  return { ...reply.success, isTagged: false }
 }
 
 function errorOf(subject: string, { label }: ParsedThriftTarget, epoch: bigint, reply: Exceptions): Error {
-  const { refused, stale, conflict, invalid, unauthorized, unavailable } = reply
+  const { refused, stale, conflict, invalid } = reply
   if (refused) {
     const reason = isName('', refused.reason) === true ? refused.reason : 'refused'
     return new HoldfastError('STEP_REFUSED', {
@@ -99,16 +97,7 @@ function errorOf(subject: string, { label }: ParsedThriftTarget, epoch: bigint, 
     })
   if (isOutOfOrderCode(conflict?.code)) return new HoldfastError(conflict.code, { subject: subject })
   if (invalid) return invalidCall(`${subject}: ${invalid.message}`)
-  if (unauthorized) {
-    const details = { subject: subject, reason: `${label} rejected the token`, isUnavailable: false }
-    return new HoldfastError('STEP_UNANSWERED', details, { outcome: 'not-applied' })
-  }
-  return new HoldfastError('STEP_UNANSWERED', {
-    subject: subject,
-    reason: unavailable ? `${label} is unavailable` : `${label} failed; its log has the cause`,
-    isUnavailable: unavailable !== undefined,
-    retryAfterMs: unavailable?.retryAfterMs,
-  })
+  return thriftFailure(subject, label, reply)
 }
 
 /** Parses the details of a refusal. Ignores malformed details, so that the refusal still reaches the saga. */

@@ -1,10 +1,11 @@
-import { HoldfastError } from '../../../core/errors/errors.ts'
+import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
 import { orAbort, throwIfAborted } from '../../../core/time/abort.ts'
 import { systemClock } from '../../../core/time/clock.ts'
 import { within } from '../../../core/time/timer.ts'
-import type { ClientConnection } from '../../../primitives/thrift/client-connection.ts'
+import { ClientConnection } from '../../../primitives/thrift/client-connection.ts'
 import type { Method, Reply } from '../../../primitives/thrift/idl.ts'
 import { returnConnection, takeConnection } from '../../../primitives/thrift/pool.ts'
+import { missingHandler } from '../unanswered.ts'
 import type { ParsedThriftTarget } from './target.ts'
 
 interface SendOptions {
@@ -16,7 +17,9 @@ interface SendOptions {
 }
 
 /**
- * Makes one call on a pooled connection.
+ * Makes one call on a pooled connection. A server may close an idle connection just as the request leaves, which
+ * is not the handler's failure. The call is then sent once more on a new connection, and the barrier detects a
+ * duplicate.
  * @throws STEP_UNANSWERED if no reply arrives
  */
 export async function sendThriftCall<Args, Result>(
@@ -28,20 +31,28 @@ export async function sendThriftCall<Args, Result>(
   throwIfAborted(signal)
   let connection: ClientConnection | undefined
   let isSent = false
-  try {
-    const taken = takeConnection(target)
+  let isGivenUp = false
+  async function callOn(taken: ClientConnection): Promise<Reply<Result>> {
     connection = taken
-    const calling = taken.opened.then(() => {
-      isSent = true
-      return taken.call(method, args, maxPayloadBytes)
+    const isReused = taken.hasReceived
+    await taken.opened
+    isSent = true
+    return taken.call(method, args, maxPayloadBytes).catch((error: unknown) => {
+      if (!isReused || isGivenUp || !taken.isClosedByServer) throw error
+      return callOn(new ClientConnection(target))
     })
-    const reply = await orAbort(within(systemClock, timeoutMs, calling), signal)
-    returnConnection(target, taken)
+  }
+  try {
+    const reply = await orAbort(within(systemClock, timeoutMs, callOn(takeConnection(target))), signal)
+    returnConnection(target, connection as ClientConnection)
     return reply
   } catch (cause) {
+    isGivenUp = true
     // A Thrift server does not explain a request that it cannot read. It closes the connection, or waits.
-    const isSilent = isSent && connection?.hasReceived === false
+    const isSilent = isSent && connection?.socket.bytesWritten !== 0 && connection?.hasReceived === false
     connection?.close()
+    if (isHoldfastError(cause, 'HANDLER_MISSING'))
+      throw missingHandler(subject, `${target.label}: ${cause.message}`)
     if (!isSent) throwIfAborted(signal)
     const { code, message } = (cause ?? {}) as { code?: string; message?: string }
     const reason = `no answer from ${target.label}: ${message || code || 'aborted'}${isSilent ? remedyFor(target) : ''}`

@@ -1,5 +1,5 @@
 import { isHoldfastError } from '../../../core/errors/errors.ts'
-import { blame, type Evidence, isTooSlow, LOSSES_MAX } from '../../../primitives/callback/blame.ts'
+import { blame, type Evidence, isTooSlow, LostConnections } from '../../../primitives/callback/blame.ts'
 import { PoolTurns, poolOf } from '../../../primitives/callback/pool-turns.ts'
 import type { Life } from '../../../primitives/worker/background.ts'
 import type { Store } from '../../../store/store.ts'
@@ -8,13 +8,12 @@ import { isUnavailable } from './retry-policy.ts'
 /** Orders the pools, so that two steps never hold one turn each and wait for the other's. */
 const ranks = new WeakMap<object, number>()
 let lastRank = 0
-const LOSSES_KEPT = 10_000
 
 /** The turns of one runner's kinds of sagas, and the connections that their steps have lost. */
 export class StepTransactions {
   readonly #turns = new Map<object, Map<string, PoolTurns>>()
   /** By idempotency key. A `SagaRun` cannot keep them, because the saga may be parked between its attempts. */
-  readonly #losses = new Map<string, number>()
+  readonly #losses = new LostConnections()
   #life: Life | undefined
 
   /** Keeps turns free for the first steps of these kinds. */
@@ -37,14 +36,11 @@ export class StepTransactions {
   /** Returns whether a failed attempt counts towards `maxAttempts`. */
   counts(key: string, error: unknown, evidence: Evidence): boolean {
     const cause = blame(error, evidence)
-    const losses = (this.#losses.get(key) ?? 0) + 1
-    this.#losses.delete(key)
+    const losesOften = this.#losses.record(key, cause === 'connection')
     if (cause === 'store') return !isUnavailable(error) && !isHoldfastError(error, 'STEP_TIMEOUT')
     if (cause === 'callback')
       return !isUnavailable(error) || isTooSlow(error) || isTooSlow(evidence.connection?.lost)
-    if (this.#losses.size >= LOSSES_KEPT) this.#losses.clear()
-    this.#losses.set(key, losses)
-    return losses >= LOSSES_MAX
+    return losesOften
   }
 
   #holder(name: string, store: Store): PoolTurns {

@@ -119,7 +119,7 @@ export function awaitMatchingCode(
 }
 
 function writeChange(
-  { row }: LeavingRun,
+  { row, env }: LeavingRun,
   writes: PendingWrites,
   change: SagaChange,
   ended: SagaEnd | undefined,
@@ -127,6 +127,8 @@ function writeChange(
   writes.change = change
   if (ended !== undefined && row.parentId !== null)
     writes.statements.push((tx) => announceEnd(tx, row, ended))
+  const atEnd = ended !== undefined && ended.state !== 'stuck' && env.hooks?.atEnd(row, ended)
+  if (atEnd) writes.statements.push(atEnd)
   return writes.durable
 }
 

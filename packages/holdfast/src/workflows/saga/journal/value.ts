@@ -10,7 +10,7 @@ export const standardSchema = valueThat<StandardSchemaV1<unknown, unknown>>(
   (value) => isSchema('schema', value) === true,
 )
 
-const MAX_INPUT_BYTES = 1_048_576
+export const MAX_INPUT_BYTES = 1_048_576
 /**
  * A result describes an effect that has happened, so its limit only protects the journal's shared commits.
  */

@@ -25,6 +25,8 @@ export interface PollResult {
   readonly due: readonly DueKind[]
   /** The kinds that have unread events for this runner. */
   readonly unread: readonly string[]
+  /** The kinds whose start SQL or Python has requested. */
+  readonly requested: readonly string[]
   readonly paused: readonly string[]
   /** The number of other runners that have one of the kinds. */
   readonly peers: number
@@ -37,7 +39,7 @@ export interface PollResult {
 
 interface PollRow
   extends Record<'now_ms' | 'peers' | 'is_registered' | 'has_expired', unknown>,
-    Record<'due_at_ms' | 'unread' | 'is_paused' | 'due' | 'crashes', unknown> {
+    Record<'due_at_ms' | 'unread' | 'requested' | 'is_paused' | 'due' | 'crashes', unknown> {
   /** Null in the only row, if no kind has work. */
   readonly kind: string | null
 }
@@ -55,7 +57,7 @@ export async function pollKinds(store: Store, poll: Poll): Promise<PollResult> {
         (select 1 from ${table('saga_runner')} where owner = ${poll.owner} limit 1) as is_registered,
         case when ${hasExpiredRunner(store)} then 1 else 0 end as has_expired)
       select fleet.*, found.*, ${ofDue(sql`count(*)`)} as due, ${ofDue(sql`max(crashes)`)} as crashes
-      from fleet left join ${firstWork(store, poll)} on due_at_ms is not null or unread is not null or is_paused = 1`,
+      from fleet left join ${firstWork(store, poll)} on due_at_ms is not null or unread is not null or requested is not null or is_paused = 1`,
   )
   const fleet = rows[0] as PollRow
   const nowMs = Number(fleet.now_ms)
@@ -66,24 +68,28 @@ export async function pollKinds(store: Store, poll: Poll): Promise<PollResult> {
       .map((row) => ({ name: row.kind, count: Number(row.due), crashes: Number(row.crashes) }))
       .filter(({ count }) => count > 0),
     unread: active.filter(({ unread }) => unread !== null).map(({ kind }) => kind),
+    requested: kinds.filter(({ requested }) => requested !== null).map(({ kind }) => kind),
     paused: kinds.filter(({ is_paused }) => Number(is_paused) === 1).map(({ kind }) => kind),
     peers: Number(fleet.peers),
     isRegistered: fleet.is_registered !== null,
     hasExpiredRunner: Number(fleet.has_expired) === 1,
     nowMs,
-    idleMs: Math.min(...active.map((row) => (row.unread === null ? Number(row.due_at_ms) - nowMs : 0))),
+    idleMs: Math.min(
+      ...active.map((row) => ((row.unread ?? row.requested) === null ? Number(row.due_at_ms) - nowMs : 0)),
+    ),
   }
 }
 
 /** Bounds `maxCount`. As a constant in the statement, it also bounds the planner's estimate. */
 export const COUNT_MAX = 200
 
-/** A table expression with the first waiting saga and unread event of each kind. It takes two index lookups each. */
+/** A table expression with the first waiting saga, unread event and requested start of each kind. */
 export function firstWork(store: Store, { kinds, owner }: Pick<Poll, 'kinds' | 'owner'>): Sql {
   const { dialect, table } = store
   return sql`(select g.kind,
       (select poll_at_ms from ${table('saga')} where name = g.kind and poll_at_ms is not null and urgency >= 0 order by poll_at_ms limit 1) as due_at_ms,
       (select number from ${table('saga_signal')} where ${unreadFor(store, owner)} limit 1) as unread,
+      (select number from ${table('saga_request')} where name = g.kind order by number limit 1) as requested,
       case when ${isKindPaused(store, sql`g.kind`)} then 1 else 0 end as is_paused
     from ${kindsAs(dialect, kinds)} limit ${kinds.length}) as found`
 }

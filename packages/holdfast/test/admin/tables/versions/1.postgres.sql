@@ -415,6 +415,33 @@ begin
   if written = 0 then raise 'another attempt has finished the step' using errcode = '55H02'; end if;
   return 1;
 end $holdfast$;
+create table "holdfast_saga_request" (
+  number bigint not null default (date_part('epoch', clock_timestamp()) * 1000000)::bigint,
+  request_id text not null primary key,
+  requested_at_ms bigint not null default ((date_part('epoch', clock_timestamp()) * 1000)::bigint),
+  name text not null constraint name_has_1_to_150_characters check (length(name) between 1 and 150),
+  id text constraint id_has_1_to_380_characters check (length(id) between 1 and 380),
+  input text constraint input_has_at_most_1_mib check (octet_length(input) <= 1048576),
+  priority integer constraint priority_is_0_to_1000 check (priority between 0 and 1000),
+  delay_ms bigint constraint delay_is_at_most_10_years check (delay_ms <= 315576000000),
+  timeout_ms bigint constraint timeout_is_1_ms_to_10_years check (timeout_ms between 1 and 315576000000)
+);
+create index "holdfast_saga_request_order" on "holdfast_saga_request" (name, number);
+create index "holdfast_saga_request_id" on "holdfast_saga_request" ((coalesce(id, request_id)));
+create function "holdfast_start" (
+  name text,
+  input jsonb default null,
+  id text default null,
+  delay_ms bigint default null,
+  priority integer default null,
+  timeout_ms bigint default null
+) returns text language plpgsql as $holdfast$
+declare random_id text := gen_random_uuid();
+begin
+  insert into "holdfast_saga_request" (request_id, name, id, input, priority, delay_ms, timeout_ms)
+    values (random_id, name, id, input::text, priority, delay_ms, timeout_ms);
+  return coalesce(id, random_id);
+end $holdfast$;
 create table "holdfast_replica_record" (
   collection text not null,
   record_key text collate "C" not null,

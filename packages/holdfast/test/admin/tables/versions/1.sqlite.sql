@@ -289,6 +289,22 @@ create table if not exists "holdfast_saga_flow" (flow_key text primary key, wind
 --> statement-breakpoint
 create index if not exists "holdfast_saga_flow_expiry" on "holdfast_saga_flow" ((window_at_ms + window_ms));
 --> statement-breakpoint
+create table if not exists "holdfast_saga_request" (
+  number integer primary key,
+  request_id text not null unique,
+  requested_at_ms integer not null default (cast((julianday('now') - 2440587.5) * 86400000.0 as integer)),
+  name text not null constraint name_has_1_to_150_characters check (length(name) between 1 and 150),
+  id text constraint id_has_1_to_380_characters check (length(id) between 1 and 380),
+  input text constraint input_has_at_most_1_mib check (length(cast(input as blob)) <= 1048576),
+  priority integer constraint priority_is_0_to_1000 check (priority between 0 and 1000),
+  delay_ms integer constraint delay_is_at_most_10_years check (delay_ms <= 315576000000),
+  timeout_ms integer constraint timeout_is_1_ms_to_10_years check (timeout_ms between 1 and 315576000000)
+);
+--> statement-breakpoint
+create index if not exists "holdfast_saga_request_order" on "holdfast_saga_request" (name, number);
+--> statement-breakpoint
+create index if not exists "holdfast_saga_request_id" on "holdfast_saga_request" ((coalesce(id, request_id)));
+--> statement-breakpoint
 create table if not exists "holdfast_replica_record" (
   collection text not null,
   record_key text not null,

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { retryAfterMs } from '../../../src/workflows/participant/http/retry-after.ts'
+import { retryAfterMs } from '../../../src/primitives/http/retry-after.ts'
 
 const NOW = Date.parse('Sun, 06 Nov 1994 08:49:30 GMT')
 const waits = (headers: Record<string, string>) => retryAfterMs(new Headers(headers), NOW)

@@ -1,0 +1,113 @@
+"""Runs an operation once for each idempotency key. It writes the same rows as `hf.once` in TypeScript."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import json
+from collections.abc import Awaitable, Callable
+from decimal import Decimal
+from typing import Any
+
+from ._checks import TEN_YEARS_MS, check, is_count, is_name
+from ._coroutines import finish
+from ._database import DEFAULT_SCHEMA, Database
+from ._driver_errors import store_error
+from ._json import encode_json
+from ._migrate import begin_write
+from ._types import Json
+from .errors import DataErasedError, IdempotencyKeyReusedError
+
+_RETENTION_MS = 7 * 86_400_000
+_RESULT_LIMIT_BYTES = 2_000_000
+_INPUT_LIMIT_BYTES = 268_435_456
+_TAG = "$holdfast"
+_ALL_CALLERS: Any = object()
+"""The default scope. A missing user id, None or "", must not select it."""
+
+
+async def once(
+    db: Database,
+    /,
+    key: str,
+    work: Callable[[], Json | Awaitable[Json]],
+    *,
+    scope: str = _ALL_CALLERS,
+    input: Json = None,
+    retention_ms: int = _RETENTION_MS,
+    schema: str = DEFAULT_SCHEMA,
+) -> Any:
+    """Runs `work()` in your open transaction, unless `key` has committed before. Returns the stored result.
+
+    `scope` is the owner of the key, such as a user. Without it, one user could read another's result by
+    guessing a key. A concurrent call with the same key waits for this transaction. If `work` raises, its
+    writes and the key are rolled back, even if you catch the error. The key is kept for `retention_ms`.
+
+    Raises IdempotencyKeyReusedError if the key was used with another `input`, and InvalidArgumentError if
+    the input or the result is not JSON.
+    """
+    check(
+        "once",
+        is_name("key", key, 400),
+        callable(work) or "work must be a function",
+        scope is _ALL_CALLERS or is_name("scope", scope, 160),
+        is_count("retention_ms", retention_ms, 1_000, TEN_YEARS_MS),
+    )
+    digest = _hash_of(input)
+    record = ("once", key, "" if scope is _ALL_CALLERS else scope)
+    table, where = db.table(schema, "idempotency_record"), "where scope = ? and id = ? and phase = ?"
+    await begin_write(db, "once", schema)
+    async with db.savepoint():
+        # A concurrent duplicate blocks on the primary key until this transaction ends.
+        is_new = await db.run(
+            f"insert into {table} (scope, id, phase, epoch, recorded_at_ms, retention_ms)"
+            f" values (?, ?, ?, 0, {db.now_ms}, ?) on conflict (scope, id, phase) do nothing returning id",
+            *record,
+            retention_ms,
+        )
+        if is_new:
+            result = _encode("result of once", await finish(work(), db.is_async), _RESULT_LIMIT_BYTES)
+            await db.run(f"update {table} set result = ? {where}", f"{digest} {result}", *record)
+            return _decode(result)
+        rows = await db.run(f"select result from {table} {where}", *record)
+    if not rows:  # the row was pruned between the insert and the read
+        raise store_error("SERIALIZATION_FAILURE")
+    stored_digest, _, result = (rows[0][0] or "").partition(" ")
+    if stored_digest == "!erased":
+        raise DataErasedError("the work of this key has run, and its result was erased")
+    if stored_digest != digest:
+        raise IdempotencyKeyReusedError("the idempotency key was already used with another input")
+    return _decode(result or "null")
+
+
+def _encode(subject: str, value: object, limit_bytes: int) -> str:
+    """TypeScript's codec would take an object with the key `$holdfast` for a tag, so it becomes a list."""
+
+    def escape(members: dict[str, Any]) -> object:
+        return {_TAG: "Object", "value": list(members.items())} if _TAG in members else members
+
+    text = encode_json(subject, value, limit_bytes)
+    return encode_json(subject, json.loads(text, object_hook=escape), limit_bytes) if _TAG in text else text
+
+
+def _decode(text: str) -> Any:
+    return json.loads(text, object_hook=lambda o: dict(o["value"]) if o.get(_TAG) == "Object" else o)
+
+
+def _hash_of(input: Json) -> str:
+    text = _canonical(json.loads(_encode("input of once", input, _INPUT_LIMIT_BYTES)))
+    return base64.urlsafe_b64encode(hashlib.sha256(text.encode()).digest()).decode().rstrip("=")
+
+
+def _canonical(value: object) -> str:
+    """Must match `canonicalJson` in TypeScript, which writes the form of RFC 8785."""
+    if isinstance(value, list):
+        return f"[{','.join(map(_canonical, value))}]"
+    if isinstance(value, dict):
+        names = sorted(value, key=lambda name: name.encode("utf-16-be"))
+        return "{" + ",".join(f"{_canonical(name)}:{_canonical(value[name])}" for name in names) + "}"
+    if not isinstance(value, float):
+        return json.dumps(value, ensure_ascii=False)
+    if value == 0:
+        return "0"
+    return format(Decimal(repr(value)), "f" if 1e-6 <= abs(value) < 1e21 else "e").removesuffix(".0")

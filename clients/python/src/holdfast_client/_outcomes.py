@@ -1,0 +1,84 @@
+"""Decides how a service answers a failed call. docs/reference/participants.md has the table of outcomes.
+
+The rules are those of outage.ts in TypeScript, and the build generates their lists in errors.json.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from ._driver_errors import RULES, code_of, sqlstate_of
+from .errors import (
+    HandlerMissingError,
+    HoldfastError,
+    InvalidEventError,
+    StepOrderError,
+    StepRefusedError,
+    TransactionStateError,
+    UnavailableError,
+    error_of,
+)
+
+_log = logging.getLogger("holdfast")
+_CAUSES_MAX = 8
+_LOSSES_KEPT = 10_000
+
+
+@dataclass
+class Evidence:
+    """The observations about one call."""
+
+    key: object = None
+    """The same for all attempts of an event, or of a phase of a step."""
+    has_begun: bool = False
+    """True if the handler was called."""
+    was_alive: bool = False
+    """True if the connection still answered after the handler had raised."""
+
+
+class Outcomes:
+    def __init__(self) -> None:
+        self._losses: dict[object, int] = {}
+
+    def for_caller(self, error: Exception, evidence: Evidence) -> HoldfastError:
+        """Returns the error to report. It never reveals the message of an unexpected error, but logs that."""
+        if isinstance(error, (StepRefusedError, StepOrderError, InvalidEventError, HandlerMissingError)):
+            return error
+        if isinstance(error, HoldfastError) and error.code == "STEP_INVALID":
+            return error
+        # The caller retries forever after this answer, so use it only for temporary errors.
+        if self._is_outage(error, evidence):
+            _log.warning("a call found its database busy or unavailable, and will be retried", exc_info=error)
+            return UnavailableError(
+                "the database is busy or unavailable", code="STEP_BUSY", outcome="unknown"
+            )
+        _log.error("a step or an event handler failed", exc_info=error)
+        # The call's record may have committed with a part of its writes, so a retry would report a success.
+        if isinstance(error, TransactionStateError) and error.outcome == "unknown":
+            return error_of("TRANSACTION_ENDED", error.message, "unknown")
+        return error_of("STEP_FAILED", "the call failed; the log of the service has the cause", "unknown")
+
+    def _is_outage(self, error: Exception, evidence: Evidence) -> bool:
+        losses = self._losses.pop(evidence.key, 0) + 1
+        is_unavailable = isinstance(error, UnavailableError) or code_of(error) in RULES["outages"]
+        if not evidence.has_begun:
+            return is_unavailable or code_of(error) in RULES["outages_before_handler"]
+        causes = list(_causes_of(error))
+        if any(sqlstate_of(cause) in RULES["too_slow"] for cause in causes):
+            return False
+        if evidence.was_alive or all(code_of(cause) != "STORE_UNAVAILABLE" for cause in causes):
+            return is_unavailable
+        # One lost connection is an outage. A handler that loses it every time is to blame.
+        if len(self._losses) >= _LOSSES_KEPT:
+            self._losses.clear()
+        self._losses[evidence.key] = losses
+        return losses < int(RULES["losses_max"])
+
+
+def _causes_of(error: BaseException | None) -> Iterator[BaseException]:
+    for _ in range(_CAUSES_MAX):
+        if error is not None:
+            yield error
+            error = error.__cause__ or error.__context__

@@ -1,0 +1,132 @@
+"""Starts sagas in the application's transaction.
+
+Python only saves a request. A worker that has the saga's definition applies the rules of a start.
+"""
+
+from __future__ import annotations
+
+import uuid
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from ._checks import TEN_YEARS_MS, check, is_count, is_name, is_word
+from ._database import DEFAULT_SCHEMA, Database
+from ._json import encode_json, payload_invalid
+from ._migrate import begin_write
+from ._types import Json
+
+INPUT_LIMIT_BYTES = 1_048_576
+_STEPS_MAX = 100
+
+
+@dataclass(frozen=True)
+class Step:
+    """Calls an action of a service in holdfast.json. If a later step fails, its compensation runs.
+
+    Pass `compensate=False` for an action without one. Its effect then stays, so put it last.
+    """
+
+    service: str
+    action: str
+    input: Json = None
+    compensate: bool = field(default=True, kw_only=True)
+
+
+@dataclass(frozen=True)
+class Tcc:
+    """Calls the try of an action. After the last step it is confirmed, and after a failure cancelled."""
+
+    service: str
+    action: str
+    input: Json = None
+
+
+async def submit(
+    db: Database,
+    /,
+    steps: Sequence[Step | Tcc],
+    *,
+    id: str,
+    timeout_ms: int | None = None,
+    publish_to: str | None = None,
+    schema: str = DEFAULT_SCHEMA,
+) -> None:
+    """Starts a distributed transaction if and only if your open transaction commits.
+
+    `holdfast serve` runs it, and need not be up now. `db` must be its `store` or one of its `databases`.
+    If the steps have not succeeded within `timeout_ms` from this call, they are compensated. At its end, the
+    transaction publishes `completed`, `failed` or `cancelled` to the topic `publish_to`.
+
+    Repeating the call with the same `id` and steps is harmless. Raises InvalidArgumentError before it writes.
+    """
+    check("submit", is_name("id", id, 380))
+    await start_saga(
+        db, "transaction", declare(steps, publish_to), id=id, timeout_ms=timeout_ms, schema=schema
+    )
+
+
+async def start_saga(
+    db: Database,
+    /,
+    name: str,
+    input: Json = None,
+    *,
+    id: str | None = None,
+    delay_ms: int | None = None,
+    priority: int | None = None,
+    timeout_ms: int | None = None,
+    schema: str = DEFAULT_SCHEMA,
+) -> str:
+    """Starts a saga or a job of a TypeScript worker if and only if your open transaction commits.
+
+    Returns its id, which is random by default. Repeating the call with the same `id` and input is harmless.
+    A saga with `debounce` takes no `id` or `delay_ms`, and a burst runs under the id of its first start.
+
+    Raises InvalidArgumentError before it writes. The worker checks the input later: if its schema refuses the
+    input, or the id has another input, a failed saga shows the cause.
+    """
+    check(
+        "start_saga",
+        is_name("name", name, 150),
+        id is None or is_name("id", id, 380),
+        delay_ms is None or is_count("delay_ms", delay_ms, -TEN_YEARS_MS, TEN_YEARS_MS),
+        priority is None or is_count("priority", priority, 0, 1_000),
+        timeout_ms is None or is_count("timeout_ms", timeout_ms, 1, TEN_YEARS_MS),
+    )
+    text = encode_json(f'input of saga "{name}"', input, INPUT_LIMIT_BYTES)
+    request_id = str(uuid.uuid4())
+    await begin_write(db, "start_saga", schema)
+    # A Session's pending changes must lock their rows before the request gets its place in the order.
+    await db.flush()
+    await db.run(
+        f"insert into {db.table(schema, 'saga_request')}"
+        " (request_id, name, id, input, priority, delay_ms, timeout_ms) values (?, ?, ?, ?, ?, ?, ?)",
+        *(request_id, name, id, text, priority, delay_ms, timeout_ms),
+    )
+    return id or request_id
+
+
+def declare(steps: Sequence[Step | Tcc], publish_to: str | None) -> Json:
+    """Returns the input of the saga `transaction`. Inputs travel as text, so that `10.0` stays a float."""
+    is_list = isinstance(steps, Sequence) and all(isinstance(step, (Step, Tcc)) for step in steps)
+    check(
+        "submit",
+        is_list or "pass a list of Step or Tcc",
+        publish_to is None or is_name("publish_to", publish_to, 100),
+    )
+    if not 1 <= len(steps) <= _STEPS_MAX:
+        raise payload_invalid("steps", "$", f"must have 1 to {_STEPS_MAX} steps")
+    declared = [_declare_step(f"step {n}", step) for n, step in enumerate(steps, 1)]
+    return {"steps": declared} if publish_to is None else {"steps": declared, "publishTo": publish_to}
+
+
+def _declare_step(subject: str, step: Step | Tcc) -> Json:
+    for problem in (is_word("the service", step.service, 40), is_word("the action", step.action, 80)):
+        if isinstance(problem, str):
+            raise payload_invalid(subject, "$", problem)
+    return {
+        "service": step.service,
+        "action": step.action,
+        "inputJson": encode_json(f"input of {subject}", step.input, INPUT_LIMIT_BYTES),
+        "kind": "tcc" if isinstance(step, Tcc) else "compensated" if step.compensate else "final",
+    }

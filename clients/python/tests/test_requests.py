@@ -1,0 +1,52 @@
+"""`once` and `start_saga` in the transaction of each library. test/python compares them with TypeScript."""
+
+import asyncio
+from contextlib import suppress
+from decimal import Decimal
+
+import asyncpg
+import pytest
+from support import concurrently, on, raises
+
+from holdfast_client import Step, aio, once, start_saga, submit
+
+
+def test_saves_a_start_only_with_the_commit(stack):
+    with suppress(LookupError), stack.transaction() as db:
+        submit(db, [Step("a", "b")], id="rolled back")
+        raise LookupError
+    with stack.connect(autocommit=True) as db, raises("UNSUPPORTED"):
+        start_saga(db, "mail")
+    with stack.transaction() as db:
+        with raises("PAYLOAD_INVALID"):
+            start_saga(db, "mail", {"price": Decimal(1)})
+        assert start_saga(db, "mail", {"to": "%s?"}, id="kept", delay_ms=5) == "kept"
+    assert stack.sql("select id, input, delay_ms from holdfast_saga_request") == [("kept", '{"to":"%s?"}', 5)]
+
+
+def test_runs_the_work_of_concurrent_calls_once(stack):
+    assert (
+        concurrently(stack, lambda db: once(db, "k", lambda: stack.insert(db, 1) or "done")) == ["done"] * 4
+    )
+    assert stack.counts("item") == [1]
+
+
+def test_rolls_back_the_key_and_the_writes_if_the_caller_catches_an_error(stack):
+    with stack.transaction() as db:
+        with pytest.raises(ZeroDivisionError):
+            once(db, "k", lambda: stack.insert(db, 1) or 1 / 0)
+        with raises("PAYLOAD_INVALID"):
+            once(db, "k", lambda: stack.insert(db, 1) or Decimal(1))
+    assert stack.counts("item", "holdfast_idempotency_record") == [0, 0]
+
+
+@on("plain-psycopg2")
+def test_works_with_asyncio(stack):
+    async def main():
+        db = await asyncpg.connect(stack.place)
+        async with db.transaction():
+            ids = {await aio.once(db, "k", lambda: aio.start_saga(db, "mail")) for _ in range(2)}
+        await db.close()
+        return [(id,) for id in ids]
+
+    assert asyncio.run(main()) == stack.sql("select request_id from holdfast_saga_request")

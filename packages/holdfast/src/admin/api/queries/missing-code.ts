@@ -1,0 +1,88 @@
+/** Finds the events, steps and requested starts that wait for a handler or a definition. */
+import { chainOf, parseError } from '../../../core/error-record.ts'
+import { plural } from '../../../core/text/plural.ts'
+import { readDrainedScopes } from '../../../primitives/lease/drained.ts'
+import { sql } from '../../../store/sql/sql.ts'
+import { liveRunnersFrom } from '../../../workflows/saga/journal/holders.ts'
+import type { Warning } from '../model.ts'
+import { countGroups, type Grouping } from '../paging/groups.ts'
+import { type BoundedReader, COUNT_MAX } from '../paging/reader.ts'
+
+type Wait = Warning & { readonly oldestAgeMs: number }
+type WaitingRow = Record<'name' | 'error' | 'n' | 'since_ms', string>
+
+const LACKS_HANDLER = '%"code":"HANDLER_MISSING"%'
+
+export async function findEventsWithoutHandler({ store, nowMs }: BoundedReader): Promise<Wait[]> {
+  const rows = await store.read<WaitingRow>(
+    sql`select scope as name, min(error) as error, count(*) as n, min(parked_at_ms) as since_ms
+      from (select scope, error, parked_at_ms from ${store.table('inbox_parked')} limit ${COUNT_MAX}) as p
+      where error like ${LACKS_HANDLER} group by scope order by scope`,
+  )
+  return rows.map((row) => toWait(row, 'event', `"${row.name}"`, nowMs))
+}
+
+/** A saga that waits for a retry is in memory at first, so it can have either status. */
+export async function findStepsWithoutHandler({ store, nowMs }: BoundedReader): Promise<Wait[]> {
+  const firstCall = sql`from ${store.table('saga_call')}
+    where incarnation = s.incarnation and attempts > 0 and failure like ${LACKS_HANDLER} order by position limit 1`
+  const rows = await store.read<WaitingRow>(
+    sql`select name, min(error) as error, count(*) as n, min(since_ms) as since_ms
+      from (select name, (select failure ${firstCall}) as error, (select began_at_ms ${firstCall}) as since_ms
+        from ${store.table('saga')} as s
+        where status in ('running/retry', 'running/step', 'compensating/retry', 'compensating/step')
+        limit ${COUNT_MAX}) as waiting
+      where error is not null group by name order by name`,
+  )
+  return rows.map((row) => toWait(row, 'step', `saga "${row.name}"`, nowMs))
+}
+
+function toWait({ n, error, since_ms }: WaitingRow, noun: string, subject: string, nowMs: number): Wait {
+  const reason = chainOf(parseError(error)).at(-1)?.message
+  return {
+    kind: 'handler',
+    level: 'warning',
+    subject,
+    found: `${plural(Number(n), noun)} of ${subject} ${Number(n) === 1 ? 'waits' : 'wait'} for a handler: ${reason}`,
+    advice: 'deploy the missing code, and the work continues by itself',
+    oldestAgeMs: Math.max(0, nowMs - Number(since_ms)),
+  }
+}
+
+export const START_REQUESTS: Grouping<'name'> = {
+  table: 'saga_request',
+  columns: ['name'],
+  order: 'number',
+  time: 'requested_at_ms',
+}
+
+/** A worker with the definition finds a request within about a second. */
+const OVERDUE_MS = 10_000
+
+export async function findWaitingStarts(reader: BoundedReader): Promise<Wait[]> {
+  const { store } = reader
+  const { groups } = await countGroups(reader, START_REQUESTS)
+  if (groups.length === 0) return []
+  const running = await store.read<{ name: string }>(
+    sql`select distinct r.name from ${liveRunnersFrom(store)}`,
+  )
+  const drained = await readDrainedScopes(store)
+  return groups.flatMap(({ key: { name }, count, oldestAgeMs }): Wait[] => {
+    const hasRunner = running.some((runner) => runner.name === name)
+    // `holdfast serve` also takes its transactions from databases in which it has no runner.
+    if ((hasRunner || name === 'transaction') && oldestAgeMs < OVERDUE_MS) return []
+    const starts = plural(`${count.value}${count.isCapped ? '+' : ''}`, 'requested start')
+    return [
+      {
+        kind: 'start',
+        level: !hasRunner && drained.includes(`saga/${name}`) ? 'note' : 'warning',
+        subject: `saga "${name}"`,
+        found: `no worker has carried out ${starts} of "${name}"`,
+        advice: hasRunner
+          ? 'see the log of its workers'
+          : 'check the name, and start a worker that has it in its list',
+        oldestAgeMs,
+      },
+    ]
+  })
+}

@@ -1,0 +1,47 @@
+/** The event that a declared transaction with `publishTo` publishes, in the commit that ends it. */
+import { randomUUID } from 'node:crypto'
+import { parseError } from '../../core/error-record.ts'
+import { isName } from '../../core/validation/arguments.ts'
+import { decodeResult } from '../../core/validation/codec.ts'
+import { parseJsonOr } from '../../core/validation/json.ts'
+import { firstLine } from '../../integrations/thrift-server/exceptions.ts'
+import { EncodedPayload, type OutboundMessage } from '../../messaging/outbox/message.ts'
+import { readRefusedStart } from '../../workflows/saga/journal/refused-start.ts'
+import type { SagaEnd, SagaRow } from '../../workflows/saga/journal/rows.ts'
+import { replyKey } from '../../workflows/saga/message-step.ts'
+
+/** Larger results are left out, because consumers would refuse the event. */
+const MAX_RESULTS_BYTES = 900_000
+
+/** The event's type is the final state. Returns undefined if the transaction has not asked for an event. */
+export function endEventOf({ id, input }: SagaRow, end: SagaEnd): OutboundMessage | undefined {
+  const topic = topicOf(input)
+  if (topic === undefined) return undefined
+  const data = end.state === 'completed' ? successJson(id, end) : failureJson(id, end)
+  const payload = new EncodedPayload(`{"type":"${end.state}","data":${data}}`, 'publish')
+  // The journal may send its commit twice. Consumers then recognize the id.
+  return { id: randomUUID(), topic, key: replyKey(id), payload }
+}
+
+/** Joins the results of the steps, each of which is JSON text. */
+export function resultsJson(results: readonly string[]): string {
+  return `[${results.join(',')}]`
+}
+
+/** A transaction whose steps were refused has an end too. A taken id has the end of its first transaction. */
+function topicOf(input: string | null): string | undefined {
+  const refused = readRefusedStart(input)
+  if (refused?.takenId !== undefined) return undefined
+  const { publishTo } = Object(parseJsonOr(refused?.json ?? input ?? '', undefined))
+  return isName('publishTo', publishTo, 100) === true ? publishTo : undefined
+}
+
+function successJson(id: string, { output }: SagaEnd): string {
+  const results = resultsJson(decodeResult(output) as string[])
+  return `{"id":${JSON.stringify(id)},"results":${Buffer.byteLength(results) > MAX_RESULTS_BYTES ? null : results}}`
+}
+
+function failureJson(id: string, end: SagaEnd): string {
+  const { message, step = null, reason = null, details = {} } = parseError(end.reason ?? '')
+  return JSON.stringify({ id, message: firstLine(message).toWellFormed(), step, reason, details })
+}

@@ -1,0 +1,36 @@
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { messageOf } from '../../core/errors/thrown.ts'
+import { reviveResult } from '../../core/validation/codec.ts'
+import { checkSchema, type StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
+import { parseExactJson } from '../../primitives/thrift/exact-json.ts'
+import type { StepOutcome } from './participant.ts'
+import { describeStepCall, isForward, type StepCall } from './step.ts'
+
+/** The successful answer of a participant, over either transport. */
+export interface StepAnswer {
+  /** Valid JSON, exactly as the participant wrote it. */
+  readonly resultJson: string
+  readonly repeated: boolean
+  /** True if the participant has announced the tags of Holdfast's codec. In other JSON, they are data. */
+  readonly isTagged: boolean
+}
+
+/** @throws STEP_ANSWER_INVALID */
+export async function decodeAnswer<Result>(
+  call: StepCall,
+  { resultJson, repeated, isTagged }: StepAnswer,
+  schema?: StandardSchemaV1<unknown, Result>,
+): Promise<StepOutcome<Result>> {
+  const subject = describeStepCall(call)
+  const kind = repeated ? 'repeated' : 'done'
+  // The saga ignores the result of a compensation or confirmation, so do not validate that result.
+  const isUsed = isForward(call.phase)
+  try {
+    const json: unknown = isUsed ? parseExactJson('result', resultJson) : JSON.parse(resultJson)
+    const result = isTagged ? reviveResult(json) : json
+    if (schema === undefined || !isUsed) return { kind, result: (result ?? undefined) as Result }
+    return { kind, result: await checkSchema('result', schema, result) }
+  } catch (cause) {
+    throw new HoldfastError('STEP_ANSWER_INVALID', { subject, reason: messageOf(cause) }, { cause })
+  }
+}

@@ -1,0 +1,54 @@
+import { TEN_YEARS_MS } from '../../../core/validation/option-schemas.ts'
+import { type Ddl, quoteBody } from '../../../store/migrations/ddl.ts'
+import { SAGA_ID_LENGTH_MAX } from './rows.ts'
+import { SIGNAL_NUMBER } from './tables.ts'
+import { MAX_INPUT_BYTES } from './value.ts'
+
+const NOW_MS = {
+  postgres: "(date_part('epoch', clock_timestamp()) * 1000)::bigint",
+  sqlite: "cast((julianday('now') - 2440587.5) * 86400000.0 as integer)",
+}
+const INPUT_BYTES = { postgres: 'octet_length(input)', sqlite: 'length(cast(input as blob))' }
+
+/**
+ * `saga_request`: one row per start that SQL or Python has requested, until a worker carries it out. See
+ * start-requests.ts. The Python package inserts these rows itself.
+ * - `request_id`: random. It becomes the saga's id if the caller has given no `id`.
+ * - `number`: orders the requests of one name.
+ * - `input`: plain JSON, which no schema has checked.
+ *
+ * The constraints refuse what no definition could accept. Their names are the caller's error messages.
+ * The function `start` sends no NOTIFY, which would serialize commits and forbid two-phase commit.
+ */
+export const startRequestTable: Ddl = ({ table, index, nameOf }, { dialect, bigint }) => [
+  `create table ${table('saga_request')} (
+  number ${SIGNAL_NUMBER[dialect]},
+  request_id text not null ${dialect === 'postgres' ? 'primary key' : 'unique'},
+  requested_at_ms ${bigint} not null default (${NOW_MS[dialect]}),
+  name text not null constraint name_has_1_to_150_characters check (length(name) between 1 and 150),
+  id text constraint id_has_1_to_${SAGA_ID_LENGTH_MAX}_characters check (length(id) between 1 and ${SAGA_ID_LENGTH_MAX}),
+  input text constraint input_has_at_most_1_mib check (${INPUT_BYTES[dialect]} <= ${MAX_INPUT_BYTES}),
+  priority integer constraint priority_is_0_to_1000 check (priority between 0 and 1000),
+  delay_ms ${bigint} constraint delay_is_at_most_10_years check (delay_ms <= ${TEN_YEARS_MS}),
+  timeout_ms ${bigint} constraint timeout_is_1_ms_to_10_years check (timeout_ms between 1 and ${TEN_YEARS_MS})
+)`,
+  `create index ${index('saga_request_order')} on ${table('saga_request')} (name, number)`,
+  `create index ${index('saga_request_id')} on ${table('saga_request')} ((coalesce(id, request_id)))`,
+  ...(dialect === 'postgres'
+    ? [
+        `create function ${nameOf('start')} (
+  name text,
+  input jsonb default null,
+  id text default null,
+  delay_ms bigint default null,
+  priority integer default null,
+  timeout_ms bigint default null
+) returns text language plpgsql as ${quoteBody(`declare random_id text := gen_random_uuid();
+begin
+  insert into ${table('saga_request')} (request_id, name, id, input, priority, delay_ms, timeout_ms)
+    values (random_id, name, id, input::text, priority, delay_ms, timeout_ms);
+  return coalesce(id, random_id);
+end`)}`,
+      ]
+    : []),
+]
