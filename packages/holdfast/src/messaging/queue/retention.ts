@@ -150,13 +150,13 @@ async function removeOld(tx: Transaction, topic: string): Promise<number> {
 }
 
 /**
- * The messages that have reached their `maxRetentionMs`. None ends before the topic's first message was appended,
- * so `fromMs` can skip the dead rows of the index. `+ 0` lets SQLite use the index of an expression.
+ * The messages that have reached their `maxRetentionMs`. All end after the topic's first message was appended,
+ * so `afterMs` can skip older dead rows of the index. `+ 0` lets SQLite use the index of an expression.
  */
-function endedMessages({ table, dialect }: Store, topic: Sql, fromMs: Sql): Sql {
+function endedMessages({ table, dialect }: Store, topic: Sql, afterMs: Sql): Sql {
   const end = sql.raw(LATEST_END[dialect.name])
   return sql`${table('queue_message')} where topic = ${topic} and ${end} is not null
-    and ${end} between ${fromMs} + 0 and (select ${dialect.nowMs} + 0) order by ${end}`
+    and ${end} between ${afterMs} + 1 and (select ${dialect.nowMs} + 0) order by ${end}`
 }
 
 /** Deletes the messages that have reached their `maxRetentionMs` behind a message that is kept longer. */
