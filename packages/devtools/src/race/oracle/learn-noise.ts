@@ -51,8 +51,9 @@ export function learnNoise(
   names: readonly string[],
 ): LearnedNoise {
   const found = new Map<string, WordDifference>()
+  const refuted = new Set<string>()
   for (let round = 0; round < ROUNDS; round += 1) {
-    if (round > 0) noteConstants(noise, one, other)
+    if (round > 0) noteConstants(noise, one, other, refuted)
     const compared = compare(noise, one, other, names)
     if (compared === undefined) return { differences: [...found.values()], unexplained: undefined }
     if (typeof compared === 'string') return { differences: [...found.values()], unexplained: compared }
@@ -66,9 +67,11 @@ export function learnNoise(
       if (known.get(`${path}\n${word}`) === 'measured') continue
       // A word may have been recorded as constant by mistake. For example, a Unix time looks constant if two
       // runs fall in the same second.
-      if (
-        [difference.one, difference.other].some((text) => noise.constants.delete(`${path}\n${word}\n${text}`))
-      ) {
+      const constant = [difference.one, difference.other]
+        .map((text) => `${path}\n${word}\n${text}`)
+        .find((key) => noise.constants.has(key))
+      if (constant !== undefined) {
+        refuted.add(constant)
         learned = true
         continue
       }
@@ -87,7 +90,7 @@ export function learnNoise(
 }
 
 /** Records the values that stay constant in a varying column or field, such as one row's fixed date. */
-function noteConstants(noise: Noise, one: Snapshot, other: Snapshot): void {
+function noteConstants(noise: Noise, one: Snapshot, other: Snapshot, refuted: ReadonlySet<string>): void {
   const [before, after] = [one, other].map((run) => {
     const words = new Set<string>()
     const note = (leaf: Leaf, path: string): Leaf => {
@@ -103,6 +106,7 @@ function noteConstants(noise: Noise, one: Snapshot, other: Snapshot): void {
     return words
   })
   for (const key of before ?? []) if (after?.has(key)) noise.constants.add(key)
+  for (const key of refuted) noise.constants.delete(key)
 }
 
 /** Describes the first difference for a message, preferring one that is not a timestamp. */

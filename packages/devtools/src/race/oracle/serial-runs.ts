@@ -57,10 +57,18 @@ export function learnSerialRuns(
     if (trace !== undefined) fail(trace)
     if (sameOutcome(outcomeOf(first, noise), outcomeOf(again, noise))) continue
     // The clock may have reached a new second between the two runs.
+    const isExplained = early.differences.every(
+      ({ path, word, kind }) => kind === 'time' || noise.kinds.has(`${path}\n${word}`),
+    )
+    const times = early.differences.filter(({ kind }) => kind === 'time')
     const timed = new Noise(noise)
-    for (const { path, word, kind } of early.differences) if (kind === 'time') timed.learn(path, word, kind)
-    if (sameOutcome(outcomeOf(first, timed), outcomeOf(again, timed))) {
-      for (const { path, word, kind } of early.differences) if (kind === 'time') noise.learn(path, word, kind)
+    for (const { path, word, kind } of times) timed.learn(path, word, kind)
+    // A time in whole seconds may also have looked constant in the later runs, and then is not normalized yet.
+    if (
+      (times.length > 0 && isExplained && early.unexplained === undefined) ||
+      sameOutcome(outcomeOf(first, timed), outcomeOf(again, timed))
+    ) {
+      for (const { path, word, kind } of times) noise.learn(path, word, kind)
     } else firstRun = early.unexplained ?? describeDifference(early.differences, names)
   }
   return {
