@@ -140,7 +140,7 @@ function staleReadsOf(accesses: readonly RowAccess[]): StaleRead[] {
         )
         .flatMap((other) =>
           writes
-            .filter((own) => own.task === read.task && own.at > read.at)
+            .filter((own) => own.task === read.task && own.at > read.at && !isIdleCleanup(own, other))
             .map((own) => ({ read, other, own })),
         ),
     )
@@ -155,6 +155,11 @@ function staleReadsOf(accesses: readonly RowAccess[]): StaleRead[] {
   const weight = (stale: StaleRead): number =>
     doubts(stale).reduce((sum, doubt) => 2 * sum + Number(doubt), 0)
   return all.sort((a, b) => weight(a) - weight(b))
+}
+
+/** True for a write such as the deletion of expired rows that found nothing, and did not aim at the row of `other`. */
+function isIdleCleanup(own: RowAccess, other: RowAccess): boolean {
+  return isInVain(own) && own.keys.size === 0 && other.keys.size > 0
 }
 
 /** True if the server has reported that the write changed no row. */
