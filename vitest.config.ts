@@ -70,7 +70,7 @@ const ONLY_IN_FULL_RUN = [
   '**/replication/replica/{convergence,many-records}.fault.test.ts',
   '**/workflows/saga/model/model.e2e.test.ts',
   // The long searches of the tools. The tests of their verdicts stay.
-  '**/cli/hunt/{command,proxy,spellings}.e2e.test.ts',
+  '**/cli/hunt/{command,first-run,proxy,spellings}.e2e.test.ts',
   '**/race/{own-code,variants,withdraw,isolation,remedy/remedies,search/replay}.e2e.test.ts',
   '**/cli/{hunt/half-done,race/exit-codes,race/temporary-database}.e2e.test.ts',
   '**/race/sandbox/{async-work,http}.e2e.test.ts',
@@ -81,7 +81,7 @@ const ONLY_IN_FULL_RUN = [
   'test/interrupted/interrupted.fault.test.ts',
   // Without these files, Kafka, Python and the studio run in their short form.
   `${KAFKA}/{leaders.fault,node.fault,secure.db}.test.ts`,
-  'test/python/{guides.e2e,hunt,rolling-deploy.fault,thrift-steps.fault}.test.ts',
+  'test/python/{guides.e2e,hunt,hunt-first-run,rolling-deploy.fault,thrift-steps.fault}.test.ts',
   '**/admin/studio/incidents.test.ts',
 ]
 const omitted = [...defaultExclude, ...(process.env.HOLDFAST_TEST_SHORT ? ONLY_IN_FULL_RUN : [])]

@@ -10,7 +10,7 @@ import { withDatabase } from '../lib/server.ts'
 
 const BUDGET_SECONDS = 60
 const APPLICATIONS = [
-  { name: 'shop', script: '../../examples/shop/shop.test.mjs', planted: 4, secondsMax: 10 },
+  { name: 'shop', script: '../../examples/shop/shop.test.mjs', planted: 3, secondsMax: 10 },
   { name: 'generated', script: './generated.mjs', planted: 10, secondsMax: BUDGET_SECONDS },
 ]
 

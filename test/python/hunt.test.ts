@@ -81,7 +81,7 @@ it('runs the tests once for each batch of images, and tries remedies on forks', 
   expect(JSON.parse(out).races, all).toMatchObject([{ remedy }, { remedy }, { remedy }])
 })
 
-it('sees no deadlock if a fork ends with a write that it never commits', async () => {
+it('sees no deadlock, and has no verdict, if a fork ends with a write that it never commits', async () => {
   const { run, folder } = await shop()
   writeFileSync(
     folder.file('test_seen.py'),
@@ -102,5 +102,6 @@ def test_seen():
     ['hunt', '--no-remedies', '--', 'python', '-m', 'pytest', 'test_seen.py'],
     env,
   )
-  expect(code, all).toBe(0)
+  expect(code, all).toBe(2)
+  expect(all).toContain('GET /seen did not commit its write to account')
 })

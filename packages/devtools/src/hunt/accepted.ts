@@ -1,8 +1,8 @@
-import { existsSync, readFileSync } from 'node:fs'
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { HoldfastError, messageOf } from 'holdfast/internal'
 
-/** The reason for each accepted finding, keyed by the finding's id. */
+/** The reason for each accepted finding or gap, keyed by its id. */
 export type Accepted = ReadonlyMap<string, string>
 
 export const ACCEPTED_FILE = 'accepted.json'
@@ -28,4 +28,13 @@ export function readAccepted(folder: string): Accepted {
   const bare = entries.filter(([, reason]) => typeof reason !== 'string' || reason.trim() === '')
   if (bare.length > 0) throw invalid(...bare.map(([id]) => `"${id}" needs a reason`))
   return new Map(entries)
+}
+
+/** Adds ids to the file, and returns all its entries. An entry that exists keeps its reason. */
+export function addAccepted(folder: string, ids: readonly string[], reason: string): Accepted {
+  const all = new Map(readAccepted(folder))
+  for (const id of ids) if (!all.has(id)) all.set(id, reason)
+  mkdirSync(folder, { recursive: true })
+  writeFileSync(join(folder, ACCEPTED_FILE), `${JSON.stringify(Object.fromEntries(all), undefined, 2)}\n`)
+  return all
 }

@@ -3,13 +3,17 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import type { HuntFinding } from './finding.ts'
-import { digest } from './model.ts'
+import { digest, type Gap } from './model.ts'
 import { kindOf, type Pair } from './predict.ts'
 
 /** How far the search of a pair has got. */
 type Progress =
   | { readonly kind: 'clean'; readonly runs: number }
-  | { readonly kind: 'apart' | 'unknown' | 'untried'; readonly reason: string }
+  | {
+      readonly kind: 'apart' | 'doubtful' | 'unknown' | 'untried'
+      readonly reason: string
+      readonly remedy?: string | undefined
+    }
 
 /** A pair of any kind can have findings, because each of its variants is searched on its own. */
 export type CachedPairResult = Progress & {
@@ -18,6 +22,8 @@ export type CachedPairResult = Progress & {
   readonly variants?: readonly CachedPairResult[]
   /** True if the pair has had its brief search, so that the next run can go deeper. */
   readonly isBegun?: boolean
+  /** The tables in which the two calls have used a common row. */
+  readonly met?: readonly string[]
   /** Observations that are not findings. */
   readonly remarks?: readonly string[]
 }
@@ -25,6 +31,8 @@ export type CachedPairResult = Progress & {
 interface Stored {
   /** The cached results, keyed by pair id. */
   readonly pairs: Record<string, { readonly key: string; readonly result: CachedPairResult }>
+  /** The gaps of the last hunt. */
+  gaps?: readonly Gap[]
 }
 
 const SOURCE =
@@ -60,6 +68,16 @@ export class HuntCache {
     if (result.kind === 'unknown' && result.findings.every(({ file }) => file === undefined))
       delete this.#stored.pairs[pair.id]
     else this.#stored.pairs[pair.id] = { key: this.#keyOf(pair, settings), result }
+    writeFileSync(this.path('hunt.json'), JSON.stringify(this.#stored))
+  }
+
+  /** Returns the gaps of the last hunt, or undefined if no hunt has ended here. */
+  recallGaps(): readonly Gap[] | undefined {
+    return this.#stored.gaps
+  }
+
+  rememberGaps(gaps: readonly Gap[]): void {
+    this.#stored.gaps = gaps
     writeFileSync(this.path('hunt.json'), JSON.stringify(this.#stored))
   }
 

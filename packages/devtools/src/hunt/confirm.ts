@@ -6,6 +6,8 @@
  * Starting the command is slow, so each host tries all unfinished jobs, including jobs from other test files.
  * A job is finished when it has a verdict, or when all of its own entries have been tried.
  * Each pair gets a brief search before any gets a full one.
+ *
+ * Neither a finding nor an acceptance shortens a search. Otherwise, accepting one race would uncover the next.
  */
 
 import { plural } from 'holdfast/internal'
@@ -17,15 +19,9 @@ import type { Accepted } from './accepted.ts'
 import type { CachedPairResult } from './cache.ts'
 import { checkForCrash } from './crash/finding.ts'
 import { CRASH, crashScenarioOf } from './crash/suspects.ts'
-import {
-  covers,
-  findingId,
-  findingsIn,
-  type HuntFinding,
-  hasSameLines,
-  huntFindingOf,
-  idPrefixOf,
-} from './finding.ts'
+import { findingsIn, type HuntFinding, huntFindingOf } from './finding.ts'
+import { unmetTables } from './gaps.ts'
+import { identify } from './identity.ts'
 import { imagesOf, planImages } from './images.ts'
 import type { Project } from './launch.ts'
 import { minimize } from './minimize.ts'
@@ -62,7 +58,6 @@ interface Job {
 
 /** A confirmed race whose remedies are not tried yet. */
 interface Found {
-  readonly job: Job
   readonly key: number
   readonly schedule: string
   readonly id: string
@@ -79,6 +74,12 @@ const UNTRIED: CachedPairResult = {
   reason:
     'the time limit expired before the search of this pair finished; run the command again, or raise --seconds',
 }
+const SKIPPED: CachedPairResult = { kind: 'clean', runs: 0, findings: [] }
+const IMMOVABLE: CachedPairResult = {
+  kind: 'apart',
+  findings: [],
+  reason: 'a job or an operation cannot be moved to another test',
+}
 /** The fraction of the time limit that is reserved for trying remedies after a race is confirmed. */
 const REMEDY_SHARE = 0.2
 /** The checks for crashes follow the brief searches. Checks that exceed this fraction of the time limit come last. */
@@ -91,7 +92,8 @@ export class Confirmation {
   readonly #recording: HuntRecording
   readonly #options: ConfirmPairOptions
   readonly #jobs: readonly Job[]
-  readonly #racedPaths = new Map<Pair, Set<string>>()
+  /** The first example of each race, by its id. */
+  readonly #races = new Map<string, HuntFinding>()
   /** The best job of each pair that has had no search yet. */
   readonly #unseen: Set<Job>
   #searches = 0
@@ -107,6 +109,8 @@ export class Confirmation {
     this.#project = project
     this.#recording = recording
     this.#options = options
+    for (const one of [...options.known.values()].flatMap((known) => known?.findings ?? []))
+      this.#races.set(one.id, one)
     const ports = recording.ports.length > 0 ? recording.ports : undefined
     this.#jobs = pairs
       .flatMap((pair) =>
@@ -175,26 +179,30 @@ export class Confirmation {
     const results = pair.variants.map(
       (variant) => (this.#jobs.find((job) => job.variant === variant) as Job).result,
     )
-    const [worst] = ['unknown', 'untried'].flatMap((kind) => results.filter((one) => one.kind === kind))
+    const [worst] = ['unknown', 'untried', 'doubtful'].flatMap((kind) =>
+      results.filter((one) => one.kind === kind),
+    )
     const runs = results.reduce((sum, one) => sum + (one.kind === 'clean' ? one.runs : 0), 0)
     const all = {
       variants: results,
+      met: [...new Set(results.flatMap(({ met = [] }) => met))],
       isBegun: ![...this.#unseen].some((job) => job.pair === pair),
       findings: this.#findingsOf(pair),
       remarks: [...new Set(results.flatMap(({ remarks = [] }) => remarks))],
     }
     if (pair.names[1] === CRASH && all.findings.length > 0) all.remarks = []
-    return { ...(worst ?? (runs > 0 ? { kind: 'clean', runs } : (results[0] as CachedPairResult))), ...all }
+    return { ...(worst ?? (runs > 0 ? { kind: 'clean', runs } : (results.at(-1) ?? IMMOVABLE))), ...all }
   }
 
-  /** Returns the worst finding for each cause. Of the notes, only one is kept, and only if there is nothing else. */
+  /** Returns each race once. Of the notes, only one is kept, and only if there is nothing else. */
   #findingsOf(pair: Pair): HuntFinding[] {
     const all = this.#jobs
       .flatMap((job) => (job.pair === pair ? job.result.findings : []))
+      .map((one) => this.#races.get(one.id) ?? one)
       .sort((a, b) => byHarm(a.harm, b.harm))
     return all.filter(
       (finding, at) =>
-        at === 0 || (finding.harm !== 'body' && !all.slice(0, at).some((one) => covers(one, finding))),
+        at === 0 || (finding.harm !== 'body' && !all.slice(0, at).some((one) => one.id === finding.id)),
     )
   }
 
@@ -216,18 +224,17 @@ export class Confirmation {
       const seconds = this.#secondsLeft() - (remedies && found.length > 0 ? budget * REMEDY_SHARE : 0)
       if (seconds <= 0 || (hasStarted && !host.isAlive)) break
       this.#reportProgress()
-      const race = await this.#tryJob(host, entry, job, seconds)
-      if (race !== undefined) found.push(race)
+      found.push(...((await this.#tryJob(host, entry, job, seconds)) ?? []))
     }
     if (remedies) await this.#tryRemedies(host, found)
   }
 
-  /** Searches one job if it can run at `entry`. Returns the race if the search has confirmed a new one. */
-  async #tryJob(host: Host, entry: StopCondition, job: Job, seconds: number): Promise<Found | undefined> {
-    const { schedules, accepted } = this.#options
+  /** Searches one job if it can run at `entry`. Returns the new races that the search has confirmed. */
+  async #tryJob(host: Host, entry: StopCondition, job: Job, seconds: number): Promise<Found[] | undefined> {
+    const { schedules } = this.#options
     const rest = job.entries.filter((one) => digest(one) !== digest(entry))
     const isOwn = rest.length < job.entries.length
-    if (!isOwn && (rest.length === 0 || job.result !== UNTRIED || !canRunAt(job.variant, entry)))
+    if (!isOwn && (rest.length === 0 || job.result.kind !== 'untried' || !canRunAt(job.variant, entry)))
       return undefined
     if (!isOwn && entry.isForked && job.pair.names[1] === CRASH) return undefined
     if (job.pair.names[1] === CRASH) return void (await this.#tryCrash(host, entry, job, isOwn, rest))
@@ -238,8 +245,6 @@ export class Confirmation {
       isBrief,
       scenario,
       contested: contestedTables(job.variant),
-      // An accepted finding must not end the search.
-      stopsEarly: acceptedIdsOf(job.pair, accepted).length === 0,
       options: { seconds, remedies: false, ...(schedules !== undefined && { schedules }) },
       expected:
         isOwn || entry.isForked
@@ -249,19 +254,19 @@ export class Confirmation {
             ),
     })
     if (verdict.kind === 'searched') {
-      const isSettled = !isBrief || settles(verdict.report, job.pair, accepted)
+      const isSettled = !isBrief || settles(verdict.report)
+      const races = await this.#keep(host, job, verdict, { entry, scenario })
       if (isSettled) job.entries = []
-      if (!isSettled && verdict.report.finding === undefined) return undefined
-      const race = await this.#keep(host, job, verdict, { entry, scenario })
-      if (!isSettled && race === undefined)
-        job.result = { ...job.result, ...UNTRIED, findings: job.result.findings }
-      return race && { ...race, key }
+      else job.result = { ...job.result, ...UNTRIED, findings: job.result.findings }
+      this.#skipNeedlessMoves(job)
+      return races.map((race) => ({ ...race, key }))
     }
     job.entries = verdict.kind === 'unknown' ? rest : []
     // The first reason says more than the failure of a fallback entry.
-    if (verdict.kind === 'apart' || (isOwn && job.result === UNTRIED))
+    if (verdict.kind !== 'unknown' || (isOwn && job.result.kind === 'untried'))
       job.result = {
         kind: verdict.kind,
+        remedy: verdict.remedy,
         reason: withoutSecrets(verdict.reason, host.secrets),
         findings: job.result.findings,
       }
@@ -275,104 +280,81 @@ export class Confirmation {
     isOwn: boolean,
     rest: Job['entries'],
   ): Promise<void> {
-    const { pair, variant } = job
-    const [project, { calls }, known] = [this.#project, this.#recording, this.#findingsOf(pair)]
+    const { variant } = job
+    const [project, { calls }, known] = [this.#project, this.#recording, [...this.#races.values()]]
     const result = await checkForCrash(variant[0], {
       ...this.#options,
       project,
       calls,
-      pair,
       known,
       host,
       entry,
     })
+    for (const one of result.findings) this.#races.set(one.id, one)
     job.entries = result.kind === 'unknown' ? rest : []
     if (result.kind !== 'unknown' || (isOwn && job.result === UNTRIED)) job.result = result
     // If rows were left out but nothing broke, another request of this kind may have better followers.
     if (result.kind === 'clean' && result.remarks === undefined) this.#skipSamePaths(job)
   }
 
-  /** Stores the findings of a search, up to the worst one that is not accepted. Writes its race file. */
+  /** Stores the findings of a search, and writes a file for each new race. */
   async #keep(
     host: Host,
     job: Job,
     verdict: Searched,
     { entry, scenario }: { readonly entry: StopCondition; readonly scenario: HuntScenario },
-  ): Promise<Omit<Found, 'key'> | undefined> {
+  ): Promise<Omit<Found, 'key'>[]> {
     const { out, accepted, progress } = this.#options
-    const { report, isComplete } = verdict
-    const { secrets } = host
-    const pairId = job.pair.id
-    const all = findingsIn(report)
-    const open = all.find((one) => !accepted.has(findingId(pairId, one)))
-    const kept = open === undefined ? all : all.slice(0, all.indexOf(open) + 1)
-    if (
-      report.finding !== undefined &&
-      report.finding.difference === undefined &&
-      (open === undefined || this.#isReported(job, open))
-    ) {
-      const reason = `the search cannot start before the fault "${report.finding.anomaly}" is fixed`
-      job.result = { kind: 'unknown', reason, findings: [] }
-      return undefined
+    const { report, isComplete, met } = verdict
+    const [{ secrets }, { root }] = [host, this.#project]
+    const names = scenario.actions.map(({ name }) => name)
+    const findings = [...job.result.findings]
+    const found: Omit<Found, 'key'>[] = []
+    for (const { id, finding } of identify(findingsIn(report), { names, root })) {
+      const shown = huntFindingOf({ id, finding: withoutSecrets(finding, secrets) }, scenario, root)
+      findings.push(shown)
+      if (this.#races.has(id) || standingOf(shown, accepted) !== 'race') continue
+      const needed = await neededPartOf(scenario, verdict, finding, host)
+      const file = writeRaceFile(this.#project, { out, id, secrets }, { entry, ...needed })
+      this.#races.set(id, { ...shown, file })
+      found.push({ id, schedule: finding.schedule })
+      progress(`confirmed a race of ${job.pair.names.join(' and ')}`)
     }
-    const known = this.#findingsOf(job.pair)
-    const findings = kept
-      .map((one) =>
-        huntFindingOf(withoutSecrets(one, secrets), { pairId, scenario, root: this.#project.root }),
-      )
-      .filter((finding) => !known.some((one) => covers(one, finding)))
-    const isRace = open !== undefined && open.harm !== 'body'
-    const progressed = isRace || isComplete ? progressOf(report, isRace) : UNTRIED
+    const isRace = findings.some((one) => standingOf(one, accepted) === 'race')
     job.result = {
-      ...progressed,
-      findings: [...job.result.findings, ...findings],
+      ...(isRace || isComplete ? progressOf(report, isRace) : UNTRIED),
+      findings,
+      met,
       remarks: [...report.notes.map((note) => note.replace(/^[AB] /, 'a request ')), ...verdict.ignored],
     }
-    if (open?.harm === 'rows') this.#skipSamePaths(job)
-    const race = findings.find((one) => standingOf(one, accepted) === 'race')
-    if (open === undefined || race === undefined) return undefined
-    const needed = await neededPartOf(scenario, verdict, open, host)
-    const file = writeRaceFile(this.#project, { out, id: race.id, secrets }, { pairId, entry, ...needed })
-    update(job, race.id, { file })
-    progress(`confirmed a race of ${job.pair.names.join(' and ')}`)
-    return { job, schedule: open.schedule, id: race.id }
+    return found
   }
 
-  /** A fault that needs no concurrency shows in every pair of its route. One report per route is enough. */
-  #isReported({ pair }: Job, { anomaly }: RaceFinding): boolean {
-    return this.#jobs.some(({ result }) =>
-      result.findings.some(
-        (one) => one.anomaly === anomaly && one.pair.some((name) => pair.names.includes(name)),
-      ),
-    )
+  /** A request is moved to another test only until its pair has met. */
+  #skipNeedlessMoves(job: Job): void {
+    if (unmetTables(job.pair, job.result.met ?? []).length > 0) return
+    this.#skip(job, ({ variant, result }) => variant[1].isMoved === true && result.met === undefined)
   }
 
-  /** Ends the pair's other jobs if they take only paths through the code that already have wrong rows. */
+  /** Ends the other checks for crashes that take the same path through the code. */
   #skipSamePaths(job: Job): void {
-    const raced = this.#racedPaths.get(job.pair) ?? new Set()
-    this.#racedPaths.set(job.pair, raced)
-    for (const call of job.variant) raced.add(pathOf(call))
+    this.#skip(job, ({ variant }) => pathOf(variant[0]) === pathOf(job.variant[0]))
+  }
+
+  #skip({ pair }: Job, isNeedless: (other: Job) => boolean): void {
     for (const other of this.#jobs) {
-      if (other.pair !== job.pair || other.result.kind === 'clean') continue
-      if (!other.variant.every((call) => raced.has(pathOf(call)))) continue
+      if (other.pair !== pair || other.result.kind === 'clean' || !isNeedless(other)) continue
       other.entries = []
+      other.result = SKIPPED
       this.#unseen.delete(other)
-      other.result = { kind: 'clean', runs: 0, findings: other.result.findings }
     }
   }
 
   async #tryRemedies(host: Host, found: readonly Found[]): Promise<void> {
-    const tried: HuntFinding[] = []
-    for (const { job, key, schedule, id } of found) {
-      const finding = this.#findingsOf(job.pair).find((one) => one.id === id)
-      if (finding === undefined) continue
+    for (const { key, schedule, id } of found) {
       const seconds = Math.min(this.#secondsLeft(), this.#options.seconds * REMEDY_SHARE)
-      const remedy =
-        tried.find((one) => hasSameLines(one, finding))?.remedy ??
-        (seconds > 0 ? await host.remedy({ key, schedule, seconds }) : undefined)
-      if (remedy === undefined) continue
-      update(job, id, { remedy })
-      tried.push({ ...finding, remedy })
+      const remedy = seconds > 0 ? await host.remedy({ key, schedule, seconds }) : undefined
+      if (remedy !== undefined) this.#races.set(id, { ...(this.#races.get(id) as HuntFinding), remedy })
     }
   }
 
@@ -391,26 +373,17 @@ export class Confirmation {
   }
 }
 
-export function acceptedIdsOf(pair: Pair, accepted: Accepted): string[] {
-  return [...accepted.keys()].filter((id) => id.startsWith(idPrefixOf(pair.id)))
-}
-
 /** True if a full search would add nothing to this brief one. */
-function settles({ finding, coverage }: RaceReport, pair: Pair, accepted: Accepted): boolean {
-  if (coverage.upToEquivalence || finding === undefined) return coverage.upToEquivalence
-  return (
-    finding.difference === undefined ||
-    (finding.harm === 'rows' && !accepted.has(findingId(pair.id, finding)))
-  )
-}
-
-function update(job: Job, id: string, fields: Partial<HuntFinding>): void {
-  const findings = job.result.findings.map((one) => (one.id === id ? { ...one, ...fields } : one))
-  job.result = { ...job.result, findings }
+function settles({ finding, coverage }: RaceReport): boolean {
+  return coverage.upToEquivalence || (finding !== undefined && finding.difference === undefined)
 }
 
 /** Returns the result of a search that has ended by itself, without its findings. */
-function progressOf({ coverage, untested }: RaceReport, isRace: boolean): CachedPairResult {
+function progressOf({ finding, coverage, untested }: RaceReport, isRace: boolean): CachedPairResult {
+  if (finding !== undefined && finding.difference === undefined && !isRace) {
+    const reason = `the search cannot start before the fault "${finding.anomaly}" is fixed`
+    return { kind: 'unknown', reason, findings: [] }
+  }
   const [reason] =
     coverage.unrepeated > 0
       ? ['one run did not match any serial order, but a replay did not reproduce it']

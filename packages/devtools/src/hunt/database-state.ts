@@ -187,3 +187,9 @@ async function json<T>(client: RawClient, select: string): Promise<T> {
 function literal(text: string): string {
   return `E'${text.replace(/['\\]/g, '$&$&')}'`
 }
+
+/** Returns `User` for `public."User"`. */
+export function bareName(qualified: string): string {
+  const [, quoted, plain = ''] = /\.(?:"((?:[^"]|"")*)"|([^."]*))$/.exec(qualified) ?? []
+  return quoted?.replaceAll('""', '"') ?? plain
+}

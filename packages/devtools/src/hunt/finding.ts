@@ -14,18 +14,22 @@ import { byHarm } from '../race/oracle/harm.ts'
 import { changeText, headline, sortedChanges } from '../race/report/difference-text.ts'
 import { answerText, waitText } from '../race/report/report-text.ts'
 import { userOf } from './credentials.ts'
+import type { Identified } from './identity.ts'
 import { digest, type HuntScenario } from './model.ts'
+import { headlineOf, inLanguageOf } from './wording.ts'
 
 export interface HuntFinding {
-  /** Names the race file, and the entry that accepts the finding. It does not depend on values or lines. */
+  /** Identifies the race in files, alerts and acceptances. See `identity.ts`. */
   readonly id: string
-  /** Equal for findings of one pair whose racing statements do the same. */
-  readonly cause: string
   readonly harm: Harm
   readonly anomaly: RaceAnomaly | 'half done'
   /** The names of the requests A and B. */
   readonly pair: readonly [string, string]
+  /** In a report, the further pairs that have shown this race. */
+  readonly otherPairs?: readonly string[]
   readonly senders: 'one request' | 'same user' | 'different users' | 'unknown'
+  /** Names the harm, unless `difference` does. */
+  readonly headline?: string | undefined
   /** The worst change, in one line. */
   readonly difference: string
   /** For a half-done request: what a crash leaves, what the retry does, and what breaks. */
@@ -53,21 +57,6 @@ export interface FoldedSteps {
 }
 
 const MAX_CHANGES = 8
-
-/** Returns the beginning that the ids of all findings of a pair share. */
-export function idPrefixOf(pairId: string): string {
-  const words =
-    [...new Set(pairId.split(' × '))]
-      .join(' ')
-      .toLowerCase()
-      .match(/[a-z0-9]+/g) ?? []
-  return `${words.join('-').slice(0, 80)}-`
-}
-
-/** The id includes the harm, so that an accepted finding does not hide a worse one. */
-export function findingId(pairId: string, { cause, harm }: RaceFinding): string {
-  return `${idPrefixOf(pairId)}${digest([pairId, cause, harm]).slice(0, 6)}`
-}
 
 /** Returns the findings of a search, the worst first. */
 export function findingsIn({ finding, others }: RaceReport): RaceFinding[] {
@@ -100,32 +89,30 @@ export function withHarmlessRemovals(report: RaceReport, { actions }: HuntScenar
 }
 
 export function huntFindingOf(
-  finding: RaceFinding,
-  {
-    pairId,
-    scenario,
-    root,
-  }: { readonly pairId: string; readonly scenario: HuntScenario; readonly root: string },
+  { id, finding }: Identified,
+  scenario: HuntScenario,
+  root: string,
 ): HuntFinding {
-  const { harm, anomaly, cause, remedy } = finding
+  const { harm, anomaly, steps, remedy } = finding
   const [a, b] = scenario.actions
   return {
-    id: findingId(pairId, finding),
-    cause,
+    id,
     harm,
     anomaly,
     pair: [a.name, b.name],
     senders: sendersOf(scenario),
+    headline: headlineOf(finding),
     difference: headline(finding, ['A', 'B']),
     changes: [...new Set(sortedChanges(finding).map(changeText))].slice(0, MAX_CHANGES),
     steps: foldedSteps(finding, root),
-    remedy: `${remedy} (not tried)`,
+    remedy: `${inLanguageOf(steps, remedy)} (not tried)`,
   }
 }
 
 function sendersOf({ actions: [a, b] }: HuntScenario): HuntFinding['senders'] {
   if (digest([a.request, a.operation, a.image]) === digest([b.request, b.operation, b.image]))
     return 'one request'
+  if (b.isMoved) return 'unknown'
   const [one, other] = [userOf(a.request), userOf(b.request)]
   if (one === '' || other === '') return 'unknown'
   return one === other ? 'same user' : 'different users'
@@ -176,27 +163,6 @@ export function shownSteps({ steps }: HuntFinding): ShownStep[] {
   return steps.filter((step) => 'sql' in step)
 }
 
-/** True if two races have the same statements on the same lines, as in a middleware that many routes share. */
-export function hasSameLines(one: HuntFinding, other: HuntFinding): boolean {
-  const linesOf = (finding: HuntFinding): string | undefined => {
-    const steps = shownSteps(finding)
-    if (finding.anomaly === 'half done' || !steps.some(({ location }) => location)) return undefined
-    const places = steps.map(({ action, location }) => `${action} ${location?.file}:${location?.line}`)
-    return digest([finding.harm, finding.anomaly, [...new Set(places)].sort()])
-  }
-  // Calls of one route can differ in their SQL, and then leave different rows.
-  const isAlike = one.difference === other.difference || digest(one.pair) === digest(other.pair)
-  return isAlike && linesOf(one) !== undefined && linesOf(one) === linesOf(other)
-}
-
-/**
- * True if `other`, a finding of the same pair, tells a reviewer nothing new. One route can have several races
- * with the same effect, so equal effects count only for two different routes.
- */
-export function covers(finding: HuntFinding, other: HuntFinding): boolean {
-  if (byHarm(finding.harm, other.harm) > 0) return false
-  return (
-    finding.cause === other.cause ||
-    (other.pair[0] !== other.pair[1] && finding.difference === other.difference)
-  )
+export function summaryOf({ headline: harm, difference }: HuntFinding): string {
+  return harm === undefined ? difference : `${harm}: ${difference}`
 }

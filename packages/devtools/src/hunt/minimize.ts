@@ -8,7 +8,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { rootOf } from '../sql/accesses.ts'
 import { EMPTY_CATALOG } from '../sql/catalog.ts'
 import { credentialHeaders } from './credentials.ts'
-import type { DatabaseState, TableState } from './database-state.ts'
+import { bareName, type DatabaseState, type TableState } from './database-state.ts'
 import type { Action, CrashScenario, HttpRequest, HuntScenario } from './model.ts'
 
 /** Runs the actions serially, and returns their statuses, statements and values. Undefined if that fails. */
@@ -173,10 +173,4 @@ function cookiesIn(header = ''): string[] {
 
 function cookieName(cookie: string): string {
   return cookie.replace(/=.*/s, '')
-}
-
-/** Returns `User` for `public."User"`. */
-function bareName(qualified: string): string {
-  const [, quoted, plain = ''] = /\.(?:"((?:[^"]|"")*)"|([^."]*))$/.exec(qualified) ?? []
-  return quoted?.replaceAll('""', '"') ?? plain
 }

@@ -75,6 +75,10 @@ export interface Action {
   readonly status: number
   /** The tables that the recorded run wrote. */
   readonly writes: readonly string[]
+  /** The tables whose writes the recorded run did not roll back. A repeat must commit its writes to them. */
+  readonly kept?: readonly string[] | undefined
+  /** True if the request comes from another test, and is sent with the keys of the first action. See `move.ts`. */
+  readonly isMoved?: boolean | undefined
   /** The login request that issued the credentials for this action. */
   readonly login?: Login | undefined
 }
@@ -91,8 +95,6 @@ export type IssuedCredentials = Readonly<Record<string, string>>
 export interface CallStart extends Pick<Action, 'image'> {
   /** The size of the process that would be forked. */
   readonly memoryBytes?: number | null
-  /** True if a fork leaves the transaction of its test, and opens new connections. */
-  readonly reconnects?: boolean
   /** The test file or main script, relative to the project. With `image`, the test. */
   readonly script: string
   readonly isTest: boolean
@@ -108,7 +110,7 @@ export interface CallEnd extends Pick<Action, 'name' | 'request' | 'status'> {
 }
 
 /** One recorded request or operation. */
-export interface RecordedCall extends CallStart, CallEnd {
+export interface RecordedCall extends CallStart, CallEnd, Pick<Action, 'kept' | 'isMoved'> {
   readonly id: number
   readonly atMs: number
   readonly statements: readonly StepStatement[]
@@ -161,8 +163,6 @@ export interface Search {
   readonly key: number
   readonly scenario: HuntScenario
   readonly options: RaceOptions
-  /** If true, the search stops as soon as a race changes the stored rows. */
-  readonly stopsEarly?: boolean
   /** If true, only the most likely schedules run. */
   readonly isBrief?: boolean
   /** The first action must send these statements. This shows that the process runs the recorded code. */
@@ -188,11 +188,31 @@ export type PairVerdict =
       readonly needsLogin: boolean
       /** The tables that the actions use, including those that the application has read into a cache. */
       readonly tables: readonly string[]
-      /** A remark that names the fields that vary by chance, and were not compared. */
+      /** The tables in which the actions have used a common row. */
+      readonly met: readonly string[]
+      /** Remarks on what the search could not see, such as fields that vary by chance. */
       readonly ignored: readonly string[]
     }
-  /** `apart` means that the two actions need different test data, so they cannot run together. */
-  | { readonly kind: 'apart' | 'unknown'; readonly reason: string }
+  /**
+   * `apart` means that the two actions need different test data, so they cannot run together. `doubtful` means
+   * that the test locks differently from production, so that the result of the search says nothing.
+   */
+  | { readonly kind: 'apart' | 'doubtful' | 'unknown'; readonly reason: string; readonly remedy?: string }
+
+/** A suspected pair that the tests cannot decide. */
+export interface Gap {
+  /** Depends only on the two routes, and on the table in which they did not meet. */
+  readonly id: string
+  readonly pair: readonly string[]
+  readonly reason: string
+  readonly remedy: string
+}
+
+/** Tells two operations in one process apart. The guest would otherwise run in the second copy. */
+export type Lane = 'own' | 'guest'
+
+export const ONE_PROCESS =
+  'A and B ran in one process, because their values differ between runs. A mutex in memory would have protected them'
 
 export function databaseName({ database, host, port }: DatabaseAddress): string {
   return `"${database}" on ${host === 'localhost' ? '127.0.0.1' : host}:${port}`

@@ -7,6 +7,8 @@
  * SQL text cannot prove that a lock works, because the locked row may not exist. A lock therefore only lowers
  * the rank of a pair, and the search decides whether there is a race.
  *
+ * Most tests create their own rows, so two routes are suspected by their tables and columns. Keys only rank.
+ *
  * No limit drops a suspect. A combination of calls is omitted only if another has the same SQL and statuses.
  * A combination that the time limit leaves out has no verdict.
  *
@@ -15,20 +17,14 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import type { StepStatement } from '../race/scheduler/task.ts'
-import { type StepAccess, stepAccessesOf } from '../race/search/step-accesses.ts'
-import {
-  ANY_TABLE,
-  accessesOf,
-  changesColumnsOf,
-  isBookkeeping,
-  isWrite,
-  mayTouchSameRow,
-} from '../sql/accesses.ts'
+import { ANY_TABLE, accessesOf, isWrite, mayTouchSameRow } from '../sql/accesses.ts'
 import { statementsOf } from '../sql/analyze.ts'
-import { EMPTY_CATALOG, type SqlCatalog } from '../sql/catalog.ts'
+import type { SqlCatalog } from '../sql/catalog.ts'
 import { shapeOf } from '../sql/format.ts'
 import { userOf, withCredentialsOf } from './credentials.ts'
 import { digest, type RecordedCall } from './model.ts'
+import { moved } from './move.ts'
+import { conflicts, onAnyRow, type Use, usesOf } from './uses.ts'
 
 /** Two calls to interleave. The search starts from the rows that were recorded before the first call. */
 export type Variant = readonly [RecordedCall, RecordedCall]
@@ -39,6 +35,8 @@ export interface Pair {
   readonly score: number
   /** Sorted so that the variant most likely to race comes first. */
   readonly variants: readonly Variant[]
+  /** The tables in which the calls must use a common row. Otherwise the pair is a gap. */
+  readonly mustMeet?: readonly string[]
 }
 
 /** Of combinations with the same SQL, the most suspicious is searched. After this many, only the nearest are rated. */
@@ -47,6 +45,8 @@ const CANDIDATES = 100
 const REFUSALS = 8
 /** Ranks a pair with a refusal above all other pairs. */
 const REFUSAL_SCORE = 500
+/** Ranks routes that have not shared a row in the recording below those that have. */
+const MOVED_FACTOR = 0.4
 
 /** Returns the suspected pairs of kinds of call, the most likely first. */
 export function predict(calls: readonly RecordedCall[]): Pair[] {
@@ -66,11 +66,112 @@ export function predict(calls: readonly RecordedCall[]): Pair[] {
   const ranked = [...grouped(pairs.sort(byScore), ({ table }) => table).values()].flatMap((all) =>
     all.map((pair, at) => ({ ...pair, score: pair.score / (1 + at / 20) })),
   )
-  return withRefusals(
+  const recorded = withRefusals(
     ranked,
     usable,
     new Map(kinds.flatMap(([label, all]) => all.map((call) => [call, label] as const))),
-  ).sort(byScore)
+  )
+  const routes = profiles.flatMap(({ label, all }) =>
+    [...grouped(all, ({ call }) => call.name).values()].map((some) => routeOf(label, some)),
+  )
+  return withMeetings(recorded, routes).sort(byScore)
+}
+
+/** The calls that have one name and one kind. */
+interface Route {
+  readonly label: string
+  /** The calls that are most likely to work in another test. */
+  readonly examples: readonly [RecordedCall, ...RecordedCall[]]
+  /** The first example, as if it could address any row. */
+  readonly anyRow: Profile
+}
+
+function routeOf(label: string, all: readonly Profile[]): Route {
+  const doubts = ({ call }: Profile): number => 2 * call.obstacles.size + Number(call.status >= 400)
+  const [best, ...rest] = [...all].sort((a, b) => doubts(a) - doubts(b)) as [Profile, ...Profile[]]
+  const last = rest.filter((one) => doubts(one) === doubts(best)).slice(-1)
+  return {
+    label,
+    examples: [best.call, ...last.map(({ call }) => call)],
+    anyRow: { ...best, uses: onAnyRow(best.uses) },
+  }
+}
+
+/** Two routes that could race on a common row. */
+interface Meeting {
+  readonly routes: readonly [Route, Route]
+  readonly score: number
+  readonly tables: readonly string[]
+}
+
+/**
+ * Adds variants that send one route in the test of another. A route often has many kinds that differ only in their
+ * reads, so two kinds get such variants only if they have a conflict that no other kinds of these routes have.
+ */
+function withMeetings(pairs: readonly Pair[], routes: readonly Route[]): Pair[] {
+  const all = new Map(pairs.map((pair) => [pair.id, pair]))
+  const byKind = grouped(routes, ({ label }) => label)
+  const meetings = routes.flatMap((one, at) => routes.slice(at + 1).flatMap((other) => meetingOf(one, other)))
+  const covered = new Set<string>()
+  for (const meeting of meetings.sort(byScore)) {
+    const writes = contestedWrites(meeting)
+    if (writes.every((write) => covered.has(write))) continue
+    for (const write of writes) covered.add(write)
+    const [one, other] = meeting.routes
+    const names = [one.anyRow.call.name, other.anyRow.call.name] as const
+    const kinds = `${one.label} × ${other.label}`
+    const isAmbiguous = meeting.routes.some(({ label }) => byKind.get(label)?.length !== 1)
+    const id = isAmbiguous ? `${kinds}: ${names.join(' × ')}` : kinds
+    const pair = all.get(id) ?? {
+      id,
+      names,
+      score: meeting.score * MOVED_FACTOR,
+      variants: nearestOf(one, other),
+    }
+    const variants = [...pair.variants, ...movedInto(one, other), ...movedInto(other, one)]
+    all.set(id, { ...pair, variants, mustMeet: meeting.tables })
+  }
+  return [...all.values()]
+}
+
+function meetingOf(one: Route, other: Route): Meeting[] {
+  const [a, b] = [one.anyRow, other.anyRow]
+  const risks = [...exposures(a, b), ...exposures(b, a)].sort(byScore)
+  const [worst] = risks
+  if (worst === undefined || (isSerializable(a) && isSerializable(b))) return []
+  // A table that is read and written back must not be hidden by a meeting on a lesser one, such as a session.
+  const tables = risks.flatMap(({ table, score }) => (score >= worst.score - 1 ? table : []))
+  return [{ routes: [one, other], score: worst.score, tables: [...new Set(tables)].sort() }]
+}
+
+/** Names each write of one route with each different use of the other that it conflicts with. */
+function contestedWrites({ routes: [{ anyRow: a }, { anyRow: b }] }: Meeting): string[] {
+  const textOf = ({ call }: Profile, { table, kind, sets, locks }: Use) =>
+    `${call.name} ${kind} ${table} ${sets} ${locks}`
+  return a.uses.flatMap((own) =>
+    b.uses
+      .filter((theirs) => conflicts(own, theirs))
+      .map((theirs) => String([textOf(a, own), textOf(b, theirs)].sort())),
+  )
+}
+
+/** Jobs and operations cannot be moved. They can still meet if one script has called both. */
+function nearestOf(one: Route, other: Route): Variant[] {
+  return one.examples
+    .flatMap((a) => other.examples.map((b): Variant => (a.id < b.id ? [a, b] : [b, a])))
+    .filter(([a, b]) => a.script === b.script && !(isMovable(a) && isMovable(b)))
+    .sort((x, y) => distance(...x) - distance(...y))
+    .slice(0, 1)
+}
+
+function movedInto({ examples }: Route, { examples: [guest] }: Route): Variant[] {
+  return examples
+    .filter((host) => isMovable(host) && isMovable(guest))
+    .map((host) => [host, { ...guest, request: moved(guest, host), isMoved: true }])
+}
+
+function isMovable({ request }: RecordedCall): boolean {
+  return request !== undefined && request.method !== 'JOB'
 }
 
 /**
@@ -118,15 +219,6 @@ function withRefusals(
 export function writtenTables(statements: readonly StepStatement[], catalog: SqlCatalog): string[] {
   const writes = statements.flatMap((statement) => accessesOf(statement, catalog)).filter(isWrite)
   return [...new Set(writes.map(({ table }) => table))].filter((table) => table !== ANY_TABLE)
-}
-
-interface Use extends StepAccess {
-  /** Equal for uses that have the same conflicts. */
-  readonly id: string
-  readonly writes: boolean
-  readonly inserts: boolean
-  /** False if the statement only joins this table, or only sets columns such as `updated_at`. */
-  readonly isMain: boolean
 }
 
 interface Profile {
@@ -193,7 +285,10 @@ export function contestedTables([a, b]: Variant): string[][] {
       .filter((use) => use.writes && other.some((read) => !read.writes && conflicts(use, read)))
       .map(({ table }) => table)
   const [first, second] = [usesOf(a), usesOf(b)]
-  return [tablesOf(first, second), ...(a.id !== b.id && startAlike(a, b) ? [tablesOf(second, first)] : [])]
+  return [
+    tablesOf(first, second),
+    ...(a.id !== b.id && !b.isMoved && startAlike(a, b) ? [tablesOf(second, first)] : []),
+  ]
 }
 
 /** Returns the suspected combinations of two kinds, in groups with the same SQL and statuses, the best first. */
@@ -258,7 +353,9 @@ function suspicion(a: Profile, b: Profile): Suspicion {
   const isNear = a.call.script === b.call.script
   const hasOperation = a.call.operation !== undefined || b.call.operation !== undefined
   if ((hasOperation && !isNear) || (isSerializable(a) && isSerializable(b))) return { score: 0, table: '' }
-  const [high, low] = [exposure(a, b), exposure(b, a)].sort(byScore) as [Suspicion, Suspicion]
+  const [high, low] = [exposures(a, b), exposures(b, a)]
+    .map((all) => all.sort(byScore)[0] ?? { score: 0, table: '' })
+    .sort(byScore) as [Suspicion, Suspicion]
   const isSameKind = a.path === b.path
   const isDoubtful = [a, b].some(({ call }) => call.obstacles.size > 0 || call.status >= 400)
   // Deleting a thing twice usually ends with the right rows, so other pairs come first.
@@ -267,10 +364,10 @@ function suspicion(a: Profile, b: Profile): Suspicion {
   return { score: (high.score + low.score / 2) * factor, table: high.table }
 }
 
-/** Estimates the risk of a race if `other` runs between two statements of `own`. */
-function exposure(own: Profile, other: Profile): Suspicion {
+/** Estimates for each table the risk of a race if `other` runs between two statements of `own`. */
+function exposures(own: Profile, other: Profile): Suspicion[] {
   const touched = own.uses.filter((use) => other.uses.some((theirs) => conflicts(use, theirs)))
-  let best: Suspicion = { score: 0, table: '' }
+  const best = new Map<string, number>()
   for (const first of touched) {
     const isSameRow = other.uses.some(
       (theirs) =>
@@ -292,10 +389,10 @@ function exposure(own: Profile, other: Profile): Suspicion {
         (isLocked || (writesBack && !later.inserts && hasLevel(own, 'repeatable read')))
       const points = pointsOf({ decides, writesBack, isSameRow, isMain: first.isMain })
       const score = isKeptOut ? points / 5 : points
-      if (score > best.score) best = { score, table: first.table }
+      best.set(first.table, Math.max(score, best.get(first.table) ?? 0))
     }
   }
-  return best
+  return [...best].map(([table, score]) => ({ table, score }))
 }
 
 function pointsOf({
@@ -305,30 +402,6 @@ function pointsOf({
   isMain,
 }: Record<'decides' | 'writesBack' | 'isSameRow' | 'isMain', boolean>): number {
   return 1 + (decides ? 4 : 0) + (writesBack ? 3 : 0) + (isSameRow ? 3 : 0) + (isMain ? 1 : 0)
-}
-
-function conflicts(a: Use, b: Use): boolean {
-  if (!(a.writes || b.writes || a.locks) || !mayTouchSameRow(a, b)) return false
-  if (a.inserts && b.inserts) return a.yields || b.yields
-  return (a.locks && b.locks) || (a.writes && changesColumnsOf(a, b)) || (b.writes && changesColumnsOf(b, a))
-}
-
-function usesOf({ statements, state }: RecordedCall): Use[] {
-  return stepAccessesOf(statements, state?.catalog ?? EMPTY_CATALOG).map((access, index, all) => ({
-    ...access,
-    id: digest([
-      access.table,
-      access.kind,
-      access.columns,
-      access.sets,
-      access.locks,
-      access.yields,
-      ...access.keys,
-    ]),
-    writes: isWrite(access),
-    inserts: access.kind === 'insert',
-    isMain: all[index - 1]?.at !== access.at && !access.sets?.every(isBookkeeping),
-  }))
 }
 
 function isSerializable(profile: Profile): boolean {

@@ -10,8 +10,6 @@ import { type Secrets, withoutSecrets } from './secrets.ts'
 export type RecordedRace = (HuntScenario | CrashScenario) & Origin
 
 interface Origin {
-  /** Identifies the two routes. The ids of findings are derived from it. */
-  readonly pairId: string
   readonly command: readonly string[]
   readonly serve?: string | undefined
   /** True if the recording used a temporary server. */
@@ -30,7 +28,7 @@ export function isRecordedRace(file: string): boolean {
 export function writeRaceFile(
   { command, serve, isTemporary, root, allow }: Project,
   { out, id, secrets }: { readonly out: string; readonly id: string; readonly secrets: Secrets },
-  race: (HuntScenario | CrashScenario) & Pick<Origin, 'pairId' | 'entry'>,
+  race: (HuntScenario | CrashScenario) & Pick<Origin, 'entry'>,
 ): string {
   const folder = resolve(root, out)
   const file = join(folder, `${id}.race.mjs`)

@@ -7,7 +7,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { HoldfastError, messageOf } from 'holdfast/internal'
 import type { StepStatement } from '../race/scheduler/task.ts'
 import { mayWrite } from '../sql/accesses.ts'
-import { analyze, hasKind } from '../sql/analyze.ts'
+import { analyze } from '../sql/analyze.ts'
 import { EMPTY_CATALOG } from '../sql/catalog.ts'
 import { isChatter } from '../sql/chatter.ts'
 import { shapeOf } from '../sql/format.ts'
@@ -41,6 +41,7 @@ import { type Response, send } from './protocols/send.ts'
 import type { Group, Session } from './proxy/session.ts'
 import { statementOf } from './proxy/statements.ts'
 import { RowReader } from './recorded-rows.ts'
+import { WriteLog } from './write-log.ts'
 
 export interface HuntRecording {
   readonly calls: readonly RecordedCall[]
@@ -76,6 +77,7 @@ interface Open {
     isCertain: boolean
   }[]
   readonly obstacles: Set<string>
+  readonly writes: WriteLog
   ended?: CallEnd
   problem?: string
   release?: (value: unknown) => void
@@ -157,15 +159,7 @@ class Recorder {
   result(): Omit<HuntRecording, 'exitCode' | 'durationMs'> {
     const background = new Set([...this.#background].flatMap(({ shape }) => shape ?? []))
     const { allow } = this.#project
-    // A test that rolls back its rows lets none of its calls commit.
-    const committing = new Set(
-      this.#all.flatMap(({ begun, sent }) =>
-        sent.some((one) => hasKind(one.statement, 'commit')) ? begun.script : [],
-      ),
-    )
-    const calls = this.#all.flatMap((call, id) =>
-      callOf(call, id, background, committing.has(call.begun.script)),
-    )
+    const calls = this.#all.flatMap((call, id) => callOf(call, id, background))
     const isUnguarded = ({ source, sent }: Open): boolean =>
       source === 'server' && sent.some(({ session }) => session.login.owner === undefined)
     if (!allow.includes('any') && this.#all.some(isUnguarded)) throw consentError()
@@ -236,8 +230,12 @@ class Recorder {
       handler: {
         connects: async (target, { owner }) => this.#read(callOf(owner), target),
         handle: async (session, group) => {
-          this.#note(callOf(session.login.owner), session, group)
-          session.reply(await group.run())
+          const call = callOf(session.login.owner)
+          this.#note(call, session, group)
+          const result = await group.run()
+          const catalog = call?.states.get(databaseName(session.target))?.catalog ?? EMPTY_CATALOG
+          call?.writes.note(session, statementOf(group).text, result, catalog)
+          session.reply(result)
           if (session.getTransactionStatus() === 'I') this.#transactions.delete(session)
         },
       },
@@ -262,7 +260,15 @@ class Recorder {
   }
 
   async #begin(source: Open['source'], begun: CallStart): Promise<number> {
-    const call: Open = { begun, source, atMs: Date.now(), states: new Map(), sent: [], obstacles: new Set() }
+    const call: Open = {
+      begun,
+      source,
+      atMs: Date.now(),
+      states: new Map(),
+      sent: [],
+      obstacles: new Set(),
+      writes: new WriteLog(),
+    }
     const id = this.#all.push(call) - 1
     const released = new Promise((resolve) => {
       call.release = resolve
@@ -333,7 +339,7 @@ export interface AdapterEnd extends Pick<CallEnd, 'request' | 'route' | 'status'
   readonly answer?: { readonly headers: Readonly<Record<string, unknown>>; readonly body: string }
 }
 
-function callOf(call: Open, id: number, background: ReadonlySet<string>, canCommit: boolean): RecordedCall[] {
+function callOf(call: Open, id: number, background: ReadonlySet<string>): RecordedCall[] {
   const { begun, ended, atMs, states, problem, obstacles } = call
   if (ended === undefined) return []
   const catalog = [...states.values()].at(-1)?.catalog ?? EMPTY_CATALOG
@@ -352,14 +358,6 @@ function callOf(call: Open, id: number, background: ReadonlySet<string>, canComm
       mayWrite(one.statement.text, catalog) ? (one.transaction.call === call ? one.transaction : one) : [],
     ),
   ).size
-  const isHeld = sent.some(
-    ({ transaction, statement }) => transaction.call !== call && mayWrite(statement.text, catalog),
-  )
-  const ends = sent.some(({ statement }) =>
-    analyze(statement.text).some(({ kind }) => /^(commit|release|rollback)/.test(kind)),
-  )
-  if (begun.reconnects === false && isHeld && !ends && !canCommit)
-    obstacles.add('never commits, because its test holds the transaction without a savepoint: use --serve')
   const statements = sent.map((one) => one.statement)
   const session = sent[0]?.session
   const database = session && { address: session.login.address, target: session.target }
@@ -372,6 +370,7 @@ function callOf(call: Open, id: number, background: ReadonlySet<string>, canComm
       name: ended.request === undefined ? ended.name : labelOf({ ...ended, statements }),
       statements,
       commits,
+      kept: call.writes.kept,
       obstacles,
       database,
       state,

@@ -57,7 +57,7 @@ export function scenarioOf([first, second]: Variant, calls: readonly RecordedCal
 }
 
 export function actionOf(
-  { name, request, operation, image, status, statements, state }: RecordedCall,
+  { name, request, operation, image, status, statements, state, kept, isMoved }: RecordedCall,
   calls: readonly RecordedCall[],
 ): Action {
   const issuer = calls.find((call) => usesIssued(request, call.issued))
@@ -73,6 +73,8 @@ export function actionOf(
     image,
     status,
     writes: writtenTables(statements, state?.catalog ?? EMPTY_CATALOG),
+    kept,
+    isMoved,
     login,
   }
 }

@@ -39,11 +39,12 @@ it.each([
   expect(predict([call('/a', texts)])).toHaveLength(count)
 })
 
-it('ranks a locked read last, and does not pair different rows', () => {
+it('ranks a locked read lower, and different rows last', () => {
   const locked = call('/a', ['begin', `${READ} for update`, WRITE, 'commit'], { row: 2 })
   expect(predict([locked, call('/b', [READ, WRITE])]).map((pair) => pair.id)).toEqual([
     'POST /b × POST /b',
     'POST /a × POST /a',
+    'POST /a × POST /b',
   ])
 })
 
@@ -76,7 +77,10 @@ it.each([
 
 it('searches each of many routes with the same SQL', () => {
   const calls = Array.from({ length: 30 }, (_, row) => call(`/route${row}`, [READ, WRITE], { row }))
-  expect(new Set(predict(calls).flatMap(({ variants }) => variants.flat()))).toEqual(new Set(calls))
+  const pairs = predict(calls)
+  const twice = pairs.flatMap(({ variants }) => variants.filter(([a, b]) => a === b))
+  expect(new Set(twice.flat())).toEqual(new Set(calls))
+  expect(pairs.filter(({ mustMeet }) => mustMeet)).toHaveLength((30 * 29) / 2)
 })
 
 it('finds the only conflict of two kinds in the last of many calls', () => {

@@ -1,19 +1,24 @@
 import { join } from 'node:path'
+import { plural } from 'holdfast/internal'
 import { type Command, EXIT, hasFlag, textValue, usageError, wholeNumber } from 'holdfast/internal/cli'
-import { ACCEPTED_FILE, readAccepted } from '../../hunt/accepted.ts'
-import type { CachedPairResult } from '../../hunt/cache.ts'
-import { acceptedIdsOf, Confirmation, type ConfirmPairOptions } from '../../hunt/confirm.ts'
+import { ACCEPTED_FILE, addAccepted, readAccepted } from '../../hunt/accepted.ts'
+import { type CachedPairResult, HuntCache } from '../../hunt/cache.ts'
+import { Confirmation, type ConfirmPairOptions } from '../../hunt/confirm.ts'
 import { crashSuspects } from '../../hunt/crash/suspects.ts'
-import { type Pair, predict } from '../../hunt/predict.ts'
+import { gapsOf } from '../../hunt/gaps.ts'
+import { predict } from '../../hunt/predict.ts'
 import { type HuntRecording, recordRun, TOO_LONG } from '../../hunt/record.ts'
 import { coverageOf } from '../../hunt/report/coverage.ts'
 import {
+  fails,
   failuresOf,
   findingsOf,
   type HuntReport,
   isComplete,
   pairsOf,
+  pairText,
   remarksOf,
+  standingOf,
   unsearchedOf,
 } from '../../hunt/report/report.ts'
 import { findingLines, summaryLines } from '../../hunt/report/terminal.ts'
@@ -59,6 +64,11 @@ export const huntCommand: Command = {
       value: 'FOLDER',
       summary: 'the folder for race files and accepted.json; default races',
     },
+    'accept-gaps': {
+      type: 'string',
+      value: 'REASON',
+      summary: 'accept the pairs that the tests cannot decide; without COMMAND, those of the last hunt',
+    },
     fresh: { type: 'boolean', summary: 'ignore the cached results of earlier runs' },
     'no-remedies': { type: 'boolean', summary: 'suggest remedies without trying them' },
     allow: {
@@ -85,9 +95,13 @@ export const huntCommand: Command = {
     const { positionals: command, io } = invocation
     const serve = textValue(invocation, 'serve')
     if (serve?.trim() === '') throw usageError('--serve needs the command that starts the server')
-    if (command.length === 0 && serve === undefined)
-      throw usageError('COMMAND is missing: run "holdfast hunt -- npm test"')
     const out = textValue(invocation, 'out') ?? 'races'
+    const gapReason = textValue(invocation, 'accept-gaps')
+    if (gapReason?.trim() === '') throw usageError('--accept-gaps needs a reason')
+    if (command.length === 0 && serve === undefined) {
+      if (gapReason !== undefined) return acceptLastGaps(out, gapReason)
+      throw usageError('COMMAND is missing: run "holdfast hunt -- npm test"')
+    }
     const options = {
       seconds: wholeNumber(invocation, 'seconds', { min: 1, max: 86_400 }) ?? 300,
       schedules: wholeNumber(invocation, 'schedules', { min: 10, max: 100_000 }),
@@ -106,6 +120,13 @@ export const huntCommand: Command = {
     const hunted = await withProject(invocation, { command, serve, root: process.cwd(), allow }, (session) =>
       runHunt(session, options),
     )
+    const { gaps = [] } = hunted
+    if (gapReason !== undefined)
+      base.accepted = addAccepted(
+        out,
+        gaps.map(({ id }) => id),
+        gapReason,
+      )
     const report: HuntReport = { ...base, ...hunted }
     writeReports(invocation, report)
     const width = Math.max(MIN_WIDTH, process.stdout.columns ?? (Number(io.env.COLUMNS) || DEFAULT_WIDTH))
@@ -120,6 +141,7 @@ export const huntCommand: Command = {
         calls: report.calls,
         outsideWrites: report.outsideWrites,
         notSearched: unsearchedOf(report),
+        gaps: gaps.map((gap) => ({ ...gap, accepted: report.accepted.get(gap.id) })),
         pairs: pairsOf(report).length,
         races: findingsOf(report, 'race'),
         halfDone: findingsOf(report, 'half done').map((one) => ({ request: one.pair[0], ...one })),
@@ -134,6 +156,25 @@ export const huntCommand: Command = {
   },
 }
 
+async function acceptLastGaps(out: string, reason: string): ReturnType<Command['run']> {
+  const gaps = new HuntCache(process.cwd()).recallGaps()
+  if (gaps === undefined)
+    throw usageError('no hunt has ended in this folder: add the command, as in "-- npm test"')
+  addAccepted(
+    out,
+    gaps.map(({ id }) => id),
+    reason,
+  )
+  return {
+    exitCode: EXIT.ok,
+    text: [
+      `accepted ${plural(gaps.length, 'gap')} in ${join(out, ACCEPTED_FILE)}`,
+      ...gaps.map((gap) => `  ${pairText(gap)}`),
+    ],
+    data: { gaps },
+  }
+}
+
 async function runHunt(
   { project, cache, signal, untilCtrlC }: HuntSession,
   options: Omit<ConfirmPairOptions, 'signal' | 'known'> & { readonly fresh: boolean },
@@ -143,21 +184,18 @@ async function runHunt(
   signal.throwIfAborted()
   const predicted = predict(recording.calls)
   const pairs = [...predicted, ...crashSuspects(recording.calls)]
-  const settingsOf = (pair: Pair) => [
-    project.command,
-    project.serve,
-    project.allow,
-    schedules,
-    remedies,
-    out,
-    acceptedIdsOf(pair, accepted),
-  ]
-  const known = new Map(pairs.map((pair) => [pair, fresh ? undefined : cache.recall(pair, settingsOf(pair))]))
+  const settings = [project.command, project.serve, project.allow, schedules, remedies, out]
+  // A race that is no longer accepted has no file yet.
+  const isUsable = (result: CachedPairResult | undefined) =>
+    !fresh && result?.findings.every((one) => one.file !== undefined || !fails(standingOf(one, accepted)))
+  const known = new Map(
+    pairs.map((pair) => [pair, cache.recall(pair, settings)] as const).filter(([, one]) => isUsable(one)),
+  )
   const open = pairs.filter((pair) => (known.get(pair)?.kind ?? 'untried') === 'untried')
   if (open.length > 0) progress(`searching for up to ${seconds} s on a clone of the database`)
   const confirmation = new Confirmation(project, recording, open, { ...options, signal, known })
   await confirmation.run()
-  for (const pair of open) cache.remember(pair, settingsOf(pair), confirmation.resultOf(pair))
+  for (const pair of open) cache.remember(pair, settings, confirmation.resultOf(pair))
   const { calls, outsideWrites } = recording
   const results = new Map(
     pairs.map((pair) => [
@@ -171,7 +209,10 @@ async function runHunt(
     (outsideWrites.length > 0 || calls.some(({ commits }) => commits > 0))
   )
     problems.push('the tests wrote to the database, but there was nothing to search for races')
+  const gaps = gapsOf(results)
+  cache.rememberGaps(gaps)
   return {
+    gaps,
     requests: calls.length,
     calls: coverageOf(calls, results),
     outsideWrites,

@@ -4,11 +4,13 @@ import { type Invocation, importModule, textValue } from 'holdfast/internal/cli'
 import { type Accepted, readAccepted } from '../../hunt/accepted.ts'
 import { repeatCrash } from '../../hunt/crash/finding.ts'
 import { CRASH } from '../../hunt/crash/suspects.ts'
-import { findingId, findingsIn, type HuntFinding } from '../../hunt/finding.ts'
+import { findingsIn, type HuntFinding } from '../../hunt/finding.ts'
+import { type Identified, identify } from '../../hunt/identity.ts'
 import type { RecordedRace } from '../../hunt/race-file.ts'
 import { standingOf } from '../../hunt/report/report.ts'
 import { localSecrets, startingText, withHost } from '../../hunt/search/host.ts'
 import { withoutSecrets, withSecrets } from '../../hunt/secrets.ts'
+import { inLanguageOf } from '../../hunt/wording.ts'
 import type { RaceOptions, RaceReport } from '../../race/index.ts'
 import { headline } from '../../race/report/difference-text.ts'
 import { withProject } from './with-project.ts'
@@ -30,16 +32,7 @@ export async function searchRecorded(
   invocation: Invocation,
 ): Promise<{ readonly file: string; readonly report: RaceReport } | CrashResult | undefined> {
   const { recordedByHunt } = (await importModule(file)) as { recordedByHunt: RecordedRace }
-  const {
-    command,
-    serve,
-    isTemporary,
-    root: relativeRoot,
-    allow,
-    entry,
-    pairId = '',
-    ...scenario
-  } = recordedByHunt
+  const { command, serve, isTemporary, root: relativeRoot, allow, entry, ...scenario } = recordedByHunt
   const names = scenario.actions.map((action) => action.name)
   const name = ('sessions' in scenario ? [names[0], CRASH] : names).join(' × ')
   if ((textValue(invocation, 'only') ?? name) !== name) return undefined
@@ -58,9 +51,9 @@ export async function searchRecorded(
       const probe = scenario.actions[0].request
       const start = { entry, probe, startMs: START_MS, signal }
       if ('sessions' in scenario) {
-        const finding = await withHost(project, start, (host) =>
-          repeatCrash(scenario, { pairId, root }, host),
-        ).finally(() => signal.throwIfAborted())
+        const finding = await withHost(project, start, (host) => repeatCrash(scenario, root, host)).finally(
+          () => signal.throwIfAborted(),
+        )
         return { file, name, finding: finding && accepted.has(finding.id) ? undefined : finding }
       }
       const verdict = await withHost(project, start, async (host) => {
@@ -74,7 +67,11 @@ export async function searchRecorded(
       })
       signal.throwIfAborted()
       if (verdict.kind !== 'searched') throw new HoldfastError('HUNT_FAILED', { reason: verdict.reason })
-      const report = withRacesOnly(verdict.report, pairId, accepted)
+      const report = withRacesOnly(
+        verdict.report,
+        identify(findingsIn(verdict.report), { names, root }),
+        accepted,
+      )
       if (!verdict.isComplete && report.finding === undefined)
         throw new HoldfastError('HUNT_FAILED', {
           reason: 'the time expired before the likely schedules had run: raise --seconds',
@@ -85,16 +82,18 @@ export async function searchRecorded(
 }
 
 /** Turns the findings that do not fail a hunt into notes. */
-function withRacesOnly(report: RaceReport, pairId: string, accepted: Accepted): RaceReport {
-  const all = findingsIn(report).map((one) => ({ one, id: findingId(pairId, one) }))
-  const races = all.filter(({ one, id }) => standingOf({ ...one, id }, accepted) === 'race')
+function withRacesOnly(report: RaceReport, all: readonly Identified[], accepted: Accepted): RaceReport {
+  const races = all.filter(({ finding: one, id }) => standingOf({ ...one, id }, accepted) === 'race')
   const notes = all
     .filter((entry) => !races.includes(entry))
     .map(
-      ({ one, id }) =>
+      ({ finding: one, id }) =>
         `${headline(one, report.tasks)} (${accepted.has(id) ? `accepted: ${accepted.get(id)}` : 'only a response differs'})`,
     )
-  const [finding, ...others] = races.map(({ one }) => one)
+  const [finding, ...others] = races.map(({ finding: one }) => ({
+    ...one,
+    remedy: inLanguageOf(one.steps, one.remedy),
+  }))
   const ok = finding === undefined && report.untested.length === 0
   return { ...report, finding, others, ok, notes: [...report.notes, ...notes] }
 }

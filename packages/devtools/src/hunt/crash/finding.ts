@@ -4,15 +4,16 @@ import { accessesOf } from '../../sql/accesses.ts'
 import { EMPTY_CATALOG } from '../../sql/catalog.ts'
 import type { Accepted } from '../accepted.ts'
 import type { CachedPairResult } from '../cache.ts'
-import { type HuntFinding, idPrefixOf, shownStep } from '../finding.ts'
+import { type HuntFinding, shownStep } from '../finding.ts'
+import { idOf } from '../identity.ts'
 import type { Project } from '../launch.ts'
 import { minimize } from '../minimize.ts'
 import { type Action, type CrashScenario, digest, type RecordedCall, type StopCondition } from '../model.ts'
-import type { Pair } from '../predict.ts'
 import { writeRaceFile } from '../race-file.ts'
 import type { CrashVerdict, HalfDone } from '../search/crash-check.ts'
 import type { Host } from '../search/host.ts'
 import { withoutSecrets, withSecrets } from '../secrets.ts'
+import { inLanguageOf } from '../wording.ts'
 import { CRASH, crashScenarioOf } from './suspects.ts'
 
 const LEAVES_ROWS_OUT = 'a crash can leave rows out, but no recorded request was affected'
@@ -22,7 +23,6 @@ interface Context {
   readonly accepted: Accepted
   readonly project: Project
   readonly calls: readonly RecordedCall[]
-  readonly pair: Pair
   readonly known: readonly HuntFinding[]
   readonly host: Host
   readonly entry: StopCondition
@@ -30,7 +30,7 @@ interface Context {
 }
 
 export async function checkForCrash(call: RecordedCall, context: Context): Promise<CachedPairResult> {
-  const { project, calls, pair, known, host, entry, out, accepted } = context
+  const { project, calls, known, host, entry, out, accepted } = context
   const { secrets } = host
   const scenario = crashScenarioOf(call, calls)
   const verdict = await host.checkCrash(scenario)
@@ -47,12 +47,9 @@ export async function checkForCrash(call: RecordedCall, context: Context): Promi
     return { kind: 'unknown', reason, findings: [] }
   }
   if (found === undefined) return verdict.leavesRowsOut ? { ...clean, remarks: [LEAVES_ROWS_OUT] } : clean
-  const finding = crashFindingOf(
-    found.halfDone,
-    { pairId: pair.id, name: call.name, root: project.root },
-    host,
-  )
-  if (known.some(({ id }) => id === finding.id)) return clean
+  const finding = crashFindingOf(found.halfDone, { name: call.name, root: project.root }, host)
+  const same = known.find(({ id }) => id === finding.id)
+  if (same !== undefined) return { ...clean, findings: [same] }
   if (accepted.has(finding.id)) return { ...clean, findings: [finding] }
   const used = new Set(
     calls
@@ -66,7 +63,7 @@ export async function checkForCrash(call: RecordedCall, context: Context): Promi
     const halfDone = halfDoneOf(await host.checkCrash(smaller))
     return halfDone && [...describe(halfDone), halfDone.cause]
   })
-  const file = writeRaceFile(project, { out, id: finding.id, secrets }, { pairId: pair.id, entry, ...needed })
+  const file = writeRaceFile(project, { out, id: finding.id, secrets }, { entry, ...needed })
   context.progress(`confirmed that a crash leaves ${call.name} half done`)
   return { ...clean, findings: [{ ...finding, file }] }
 }
@@ -77,7 +74,7 @@ export async function checkForCrash(call: RecordedCall, context: Context): Promi
  */
 export async function repeatCrash(
   scenario: CrashScenario,
-  place: Record<'pairId' | 'root', string>,
+  root: string,
   host: Host,
 ): Promise<HuntFinding | undefined> {
   const verdict = await host.checkCrash(host.isAlive ? withSecrets(scenario, host.secrets) : scenario, true)
@@ -87,9 +84,7 @@ export async function repeatCrash(
     throw new HoldfastError('HUNT_FAILED', {
       reason: `${scenario.actions.at(-1)?.name} fails even without a crash: record again`,
     })
-  return (
-    verdict.halfDone && crashFindingOf(verdict.halfDone, { ...place, name: scenario.actions[0].name }, host)
-  )
+  return verdict.halfDone && crashFindingOf(verdict.halfDone, { root, name: scenario.actions[0].name }, host)
 }
 
 /**
@@ -117,20 +112,18 @@ async function confirmed(
 
 function crashFindingOf(
   given: HalfDone,
-  { pairId, name, root }: Record<'pairId' | 'name' | 'root', string>,
+  { name, root }: Record<'name' | 'root', string>,
   { secrets }: Host,
 ): HuntFinding {
   const halfDone = withoutSecrets(given, secrets)
-  const { left, missing, writes } = halfDone
-  const cause = digest([left, missing])
+  const { missing, writes } = halfDone
   const remedies: Record<HalfDone['cause'], string> = {
     'no transaction': 'one transaction around these writes',
     'escaped write': `the write to ${writes[0]?.writes[0] ?? 'the database'} escapes the transaction: use the transaction's connection`,
     'early key': 'store the key in the transaction of its effect, as `once` of Holdfast does',
   }
   return {
-    id: `${idPrefixOf(pairId)}${digest([pairId, cause]).slice(0, 6)}`,
-    cause,
+    id: idOf(`${name} crash`, [...missing].sort()),
     harm: 'rows',
     anomaly: 'half done',
     pair: [name, CRASH],
@@ -138,7 +131,7 @@ function crashFindingOf(
     difference: `a crash can lose: ${missing.join(', ')}`,
     changes: describe(halfDone),
     steps: writes.map((step, at) => shownStep({ ...step, task: at === 0 ? 'kept' : 'lost' }, root)),
-    remedy: remedies[halfDone.cause],
+    remedy: inLanguageOf(writes, remedies[halfDone.cause]),
   }
 }
 

@@ -4,7 +4,7 @@
  */
 import type { Socket } from 'node:net'
 import type { DriverClient, Frame } from '../../race/scheduler/task.ts'
-import { type DatabaseAddress, NOTE_MESSAGE } from '../model.ts'
+import { type DatabaseAddress, type Lane, NOTE_MESSAGE } from '../model.ts'
 import { malformed, message, Reader, Splitter, typeOf } from './messages.ts'
 import { decodeValues, encodeResult, type Field, fieldsOf, resultOf, type WireResult } from './results.ts'
 import { openUpstream, type Upstream } from './upstream.ts'
@@ -16,6 +16,8 @@ export interface Note {
   readonly call?: number
   /** In a search, true if they were sent in the context of a request. */
   readonly isInRequest?: boolean
+  /** The operation that has sent them, if two may run in this process. */
+  readonly lane?: Lane | undefined
 }
 
 /** The client's messages up to a Query, an Execute, a Sync or a Flush. */
@@ -69,13 +71,35 @@ export interface SavedSession {
   readonly settings: readonly string[]
   readonly prepared: ReadonlyMap<string, Prepared>
   readonly isInTransaction: boolean
+  /** True if the transaction belongs to the test, and the outermost savepoints stand for those of the application. */
+  isHeldByTest?: boolean
 }
 
 const SETTINGS = `select format('select set_config(%L, %L, false)', name, setting) as text
   from pg_catalog.pg_settings where source = 'session' and name !~ '^transaction_'`
 const [SYNC, FLUSH] = [message('S'), message('H')]
+/** Every message that a client may send after its login. */
 const CLIENT_TYPES = `BCDEFHPQSXcdf${NOTE_MESSAGE}`
+/** Sync, Flush, Query, FunctionCall and Terminate. A client sends nothing more until it has a reply. */
+const ENDS_BATCH = 'SHQFX'
+/** A batch is also cut after each Execute. */
+const ENDS_GROUP = `E${ENDS_BATCH}`
+/** Execute and Query. */
+const RUNS_SQL = 'EQ'
+/** Sync, Query and FunctionCall. Their replies end with ReadyForQuery. */
+const AWAITS_READY = 'SQF'
+/** Parse, Bind, Describe, Execute and Close. Each gets one of `FINAL_REPLIES`. */
+const EXTENDED_QUERY = 'PBDEC'
+/** These begin with the name of a statement or a portal. Query begins with its SQL. */
+const STARTS_WITH_TEXT = `Q${EXTENDED_QUERY}`
+/** CopyDone, CopyData and CopyFail. */
+const COPY_STREAM = 'cdf'
+/** Sync and Flush. */
+const IGNORED_DURING_COPY = 'SH'
+/** ParseComplete, BindComplete, CloseComplete, RowDescription, NoData, CommandComplete, EmptyQueryResponse and PortalSuspended. */
 const FINAL_REPLIES = '123TnCIs'
+/** CloseComplete and ParseComplete. */
+const REPLIES_TO_OWN_PARSE = '31'
 const STATUS_AFTER: Readonly<Record<string, string>> = { BEGIN: 'T', START: 'T', COMMIT: 'I' }
 
 const isOneOf = (types: string) => (bytes: Buffer | undefined) => types.includes(typeOf(bytes))
@@ -135,14 +159,14 @@ export class Session implements DriverClient {
   async serve(incoming: Splitter, handle: (group: Group) => Promise<void>): Promise<void> {
     this.#client.on('data', () => this.#receive(incoming)).on('close', () => this.#wake())
     for (this.#receive(incoming); ; ) {
-      while (!this.#queue.some(isOneOf('SHQFX'))) {
+      while (!this.#queue.some(isOneOf(ENDS_BATCH))) {
         if (this.#failure !== undefined) throw this.#failure
         if (this.#client.destroyed) return
         await new Promise<void>((resolve) => {
           this.#wake = resolve
         })
       }
-      const messages = this.#queue.splice(0, this.#queue.findIndex(isOneOf('ESHQFX')) + 1)
+      const messages = this.#queue.splice(0, this.#queue.findIndex(isOneOf(ENDS_GROUP)) + 1)
       if (typeOf(messages.at(-1)) === 'X') return
       await handle(this.#groupOf(messages))
     }
@@ -153,7 +177,7 @@ export class Session implements DriverClient {
       for (let bytes = incoming.next(); bytes !== undefined; bytes = incoming.next()) {
         const type = typeOf(bytes)
         if (!CLIENT_TYPES.includes(type)) throw malformed(`unknown message type ${bytes[0]}`)
-        if ('cdf'.includes(type) || (this.#isCopying && 'SH'.includes(type)))
+        if (COPY_STREAM.includes(type) || (this.#isCopying && IGNORED_DURING_COPY.includes(type)))
           this.#upstream.socket.write(bytes)
         else this.#queue.push(bytes)
       }
@@ -194,7 +218,7 @@ export class Session implements DriverClient {
     }
   }
 
-  async restore({ settings, prepared, isInTransaction }: SavedSession): Promise<void> {
+  async restore({ settings, prepared, isInTransaction, isHeldByTest }: SavedSession): Promise<void> {
     for (const text of settings) await this.query(text)
     for (const [name, one] of prepared) {
       this.#prepared.set(name, one)
@@ -202,7 +226,7 @@ export class Session implements DriverClient {
     }
     if (!isInTransaction) return
     this.ownSavepoints = new Set()
-    await this.query('begin')
+    if (!isHeldByTest) await this.query('begin')
   }
 
   /** Continues on another database, with the same settings and prepared statements. */
@@ -289,8 +313,8 @@ export class Session implements DriverClient {
   /** Sends messages and collects their replies. Adds a Flush, so that a pipeline can be cut after any Execute. */
   async #send(messages: readonly Buffer[]): Promise<Buffer[]> {
     if (this._ended) throw new Error('the server has closed the connection')
-    const untilReady = isOneOf('SQF')(messages.at(-1))
-    const left = untilReady ? Number.POSITIVE_INFINITY : messages.filter(isOneOf('PBDEC')).length
+    const untilReady = isOneOf(AWAITS_READY)(messages.at(-1))
+    const left = untilReady ? Number.POSITIVE_INFINITY : messages.filter(isOneOf(EXTENDED_QUERY)).length
     if (!untilReady && (left === 0 || this.#skips)) return []
     this.#upstream.socket.write(Buffer.concat(untilReady ? messages : [...messages, FLUSH]))
     return new Promise((resolve, reject) => {
@@ -302,14 +326,14 @@ export class Session implements DriverClient {
     const { portal, described } = this.#track(all)
     const messages = all.filter((bytes) => typeOf(bytes) !== NOTE_MESSAGE)
     const [type, note] = [typeOf(messages.at(-1)), this.#note]
-    if (portal !== undefined && !this.#queue.some(isOneOf('EQ'))) this.#note = {}
+    if (portal !== undefined && !this.#queue.some(isOneOf(RUNS_SQL))) this.#note = {}
     const run: Group['run'] = async ({ sql, holdsCommit = false } = {}) => {
       if (holdsCommit && type === 'Q') await this.query('begin')
       const isRewritten = sql !== undefined && portal !== undefined
       const sent = isRewritten ? rewritten(messages, sql, portal.prepared) : messages
       const replies = await this.#inTurn(() => this.#execute(sent, holdsCommit))
       // The client does not expect the replies to the Close and the Parse of our statement.
-      const added = isRewritten && type === 'E' ? ['3', '1'] : []
+      const added = isRewritten && type === 'E' ? [...REPLIES_TO_OWN_PARSE] : []
       const shown = replies.filter((bytes) => typeOf(bytes) !== added[0] || !added.shift())
       if (described !== undefined) describe(described, shown)
       const result = resultOf(shown, portal?.prepared.fields, portal?.formats)
@@ -337,7 +361,7 @@ export class Session implements DriverClient {
     for (const bytes of messages) {
       const [type, reader] = [typeOf(bytes), new Reader(bytes)]
       if (type === NOTE_MESSAGE) this.#note = JSON.parse(reader.rest().toString())
-      if (!'QPBDCE'.includes(type)) continue
+      if (!STARTS_WITH_TEXT.includes(type)) continue
       const name = reader.text()
       if (type === 'Q') portal = { prepared: { sql: name, oids: [] }, values: [], formats: [] }
       else if (type === 'E') portal = this.#portals.get(name)

@@ -18,7 +18,8 @@ export const STATES = {
   searched: SEARCHED,
   unknown: 'no verdict',
   untried: 'not finished in time',
-  clean: 'the same SQL already has a race',
+  doubtful: 'behind a lock in memory',
+  clean: 'same SQL as another call',
   apart: 'incompatible rows',
 }
 

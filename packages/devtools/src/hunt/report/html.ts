@@ -1,8 +1,10 @@
 /** Renders the results of a hunt as one page that loads nothing, with the colors and type of the studio. Pure. */
 import { plural } from 'holdfast/internal'
 import { cut, escapeText as escaped } from '../../race/report/escape-text.ts'
-import type { HuntFinding } from '../finding.ts'
+import { type HuntFinding, summaryOf } from '../finding.ts'
 import {
+  acceptedGapsOf,
+  acceptGapsCommand,
   countTexts,
   coverageTexts,
   explanationOf,
@@ -10,6 +12,7 @@ import {
   findingsOf,
   type HuntReport,
   isComplete,
+  openGapsOf,
   type PairGroup,
   pairText,
   reasonsOf,
@@ -32,6 +35,10 @@ export function huntHtml(report: HuntReport): string {
   )
   const tone = all.some(({ standing }) => fails(standing)) ? 'bad' : isComplete(report) ? 'good' : 'warn'
   const problems = report.problems.map((text) => ({ text, pairs: [] }))
+  const gaps = openGapsOf(report).map((gap) => ({
+    text: pairText(gap),
+    pairs: [gap.reason, `Remedy: ${gap.remedy}`],
+  }))
   return `<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
@@ -42,7 +49,8 @@ export function huntHtml(report: HuntReport): string {
 <p class="muted">${escaped(countTexts(report).join(' · '))}</p></header>
 ${all.length < 2 ? '' : `<nav class="panel">${all.map(({ finding, standing }) => link(finding, standing)).join('\n')}</nav>`}
 ${all.map(({ finding, standing }) => card(finding, standing, report)).join('\n')}
-${groups('No verdict', [...problems, ...reasonsOf(report)])}${groups('Other notes', remarksOf(report))}
+${groups('Gaps', gaps)}${gaps.length === 0 ? '' : `<p>To accept these gaps, run <code>${escaped(acceptGapsCommand(report))}</code>.</p>`}
+${groups('Accepted gaps', acceptedGapsOf(report))}${groups('No verdict', [...problems, ...reasonsOf(report)])}${groups('Other notes', remarksOf(report))}
 ${groups('Calls', [{ text: `${report.requests} recorded`, pairs: coverageTexts(report) }])}${groups('Not searched', unsearchedOf(report))}
 </html>
 `
@@ -53,11 +61,11 @@ function badge(standing: Standing): string {
 }
 
 function link(finding: HuntFinding, standing: Standing): string {
-  return `<a href="#${finding.id}">${badge(standing)}<b>${escaped(pairText(finding))}</b><span class="muted">${escaped(cut(finding.difference, 120))}</span></a>`
+  return `<a href="#${finding.id}">${badge(standing)}<b>${escaped(pairText(finding))}</b><span class="muted">${escaped(cut(summaryOf(finding), 120))}</span></a>`
 }
 
 function card(finding: HuntFinding, standing: Standing, { accepted, acceptedFile }: HuntReport): string {
-  const { id, pair, difference, changes, remedy, file } = finding
+  const { id, pair, headline, difference, changes, remedy, file, otherPairs = [] } = finding
   const code = (text: string): string => `<code>${escaped(text)}</code>`
   const isCrash = finding.anomaly === 'half done'
   const lanes = isCrash ? { kept: 'before the crash', lost: 'after the crash' } : { A: pair[0], B: pair[1] }
@@ -66,6 +74,7 @@ function card(finding: HuntFinding, standing: Standing, { accepted, acceptedFile
   )
   const facts = [
     ['Differences', changes.length > 1 && !isCrash ? changes.map(escaped).join('<br>') : ''],
+    ['Also in', otherPairs.map(escaped).join('<br>')],
     ['Accepted', escaped(accepted.get(id) ?? '')],
     ['Remedy', fails(standing) ? escaped(remedy) : ''],
     ['Repeat', file === undefined ? '' : code(`npx holdfast race ${file}`)],
@@ -73,7 +82,7 @@ function card(finding: HuntFinding, standing: Standing, { accepted, acceptedFile
   ].flatMap(([name, html]) => (html === '' ? [] : `<dt>${name}</dt><dd>${html}</dd>`))
   return `<details class="panel" id="${id}"${fails(standing) ? ' open' : ''}>
 <summary>${badge(standing)}<b>${escaped(pairText(finding))}</b></summary>
-<div class="body"><h2>${escaped(difference)}</h2>
+<div class="body"><h2>${escaped(headline ?? difference)}</h2>${headline === undefined ? '' : `<p>${escaped(difference)}</p>`}
 <p class="muted">${explanationOf(finding)
     .map(escaped)
     .join(isCrash ? '<br>' : '. ')}</p>

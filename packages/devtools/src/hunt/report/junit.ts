@@ -1,8 +1,11 @@
 import { oneLine } from 'holdfast/internal'
 import { escapeText } from '../../race/report/escape-text.ts'
+import { summaryOf } from '../finding.ts'
 import {
   coverageNotes,
   fails,
+  failuresOf,
+  gapText,
   type HuntReport,
   isAllApart,
   type PairResult,
@@ -11,25 +14,32 @@ import {
 } from './report.ts'
 import { raceLines } from './terminal.ts'
 
-/** Returns JUnit XML with one test case for the recording and one per pair. */
+/** Returns JUnit XML with one test case for the recording, and one for each race, each gap and each pair without a race. */
 export function junitOf(report: HuntReport): string {
-  const { results, problems, accepted } = report
+  const { results, problems, accepted, gaps = [] } = report
   const element = (tag: string, message: string, lines: readonly string[] = []): string =>
     `<${tag} message="${escapeText(oneLine(message))}">${lines.map(escapeText).join('\n')}</${tag}>`
-  const apart = isAllApart({ results }) ? 'error' : 'skipped'
+  const apart = isAllApart(report) ? 'error' : 'skipped'
   const bodyOf = (result: PairResult): string => {
-    const races = result.findings.filter((finding) => fails(standingOf(finding, accepted)))
-    if (races[0] !== undefined)
-      return element(
-        'failure',
-        races[0].difference,
-        races.flatMap((race) => raceLines(race, 120)),
-      )
-    return result.kind === 'clean' ? '' : element(result.kind === 'apart' ? apart : 'error', result.reason)
+    if (result.kind === 'clean') return ''
+    return element(
+      { apart, doubtful: 'skipped', unknown: 'error', untried: 'error' }[result.kind],
+      result.reason,
+    )
   }
   const cases = [
     { name: 'recording', body: problems.length === 0 ? '' : element('error', problems.join('; ')) },
-    ...results.map((result) => ({ name: pairText(result), body: bodyOf(result) })),
+    ...failuresOf(report).map((race) => ({
+      name: race.id,
+      body: element('failure', `${pairText(race)}: ${summaryOf(race)}`, raceLines(race, 120)),
+    })),
+    ...gaps.map((gap) => ({
+      name: gap.id,
+      body: element(accepted.has(gap.id) ? 'skipped' : 'error', gapText(gap)),
+    })),
+    ...results
+      .filter(({ findings }) => !findings.some((one) => fails(standingOf(one, accepted))))
+      .map((result) => ({ name: pairText(result), body: bodyOf(result) })),
   ]
   const count = (tag: string): number => cases.filter(({ body }) => body.startsWith(`<${tag}`)).length
   return `<?xml version="1.0" encoding="UTF-8"?>

@@ -1,11 +1,14 @@
 /** Sorts the results of a hunt, and decides its verdict. All formats of the report use this. Pure. */
 
+import { dirname } from 'node:path'
 import { oneLine, plural } from 'holdfast/internal'
 import { byHarm, type Harm } from '../../race/oracle/harm.ts'
 import type { Accepted } from '../accepted.ts'
 import type { CachedPairResult } from '../cache.ts'
 import { CRASH } from '../crash/suspects.ts'
 import type { HuntFinding } from '../finding.ts'
+import type { Gap } from '../model.ts'
+import { grouped } from '../predict.ts'
 import { type CallCoverage, STATES } from './coverage.ts'
 
 export type PairResult = CachedPairResult & {
@@ -19,6 +22,7 @@ export interface HuntReport {
   /** The tables that were written outside any known call. */
   readonly outsideWrites?: readonly string[]
   readonly results: readonly PairResult[]
+  readonly gaps?: readonly Gap[]
   /** Reasons why the recording is not complete. */
   readonly problems: readonly string[]
   readonly accepted: Accepted
@@ -50,10 +54,17 @@ export function pairsOf({ results }: Pick<HuntReport, 'results'>): PairResult[] 
   return results.filter(({ pair }) => pair[1] !== CRASH)
 }
 
-/** Returns the findings with this standing, the worst first. */
+/** Returns each finding with this standing once, the worst first. */
 export function findingsOf({ results, accepted }: HuntReport, standing: Standing): HuntFinding[] {
-  return results
-    .flatMap(({ findings }) => findings)
+  const examples = results.flatMap((result) =>
+    result.findings.map((finding) => ({ finding, pair: result.pair })),
+  )
+  return [...grouped(examples, ({ finding }) => finding.id).values()]
+    .map((all) => {
+      const finding = all[0]?.finding as HuntFinding
+      const [own, ...pairs] = [finding, ...all].map(({ pair }) => pairText({ pair: [...pair].sort() }))
+      return { ...finding, otherPairs: [...new Set(pairs)].filter((one) => one !== own) }
+    })
     .filter((finding) => standingOf(finding, accepted) === standing)
     .sort((a, b) => byHarm(a.harm, b.harm))
 }
@@ -62,15 +73,39 @@ function hasRace({ findings }: CachedPairResult, accepted: Accepted): boolean {
   return findings.some((finding) => standingOf(finding, accepted) === 'race')
 }
 
-export function isComplete({ results, problems }: HuntReport): boolean {
-  if (problems.length > 0 || results.some(({ kind }) => kind === 'unknown' || kind === 'untried'))
-    return false
-  return !isAllApart({ results })
+export function acceptGapsCommand({ acceptedFile }: HuntReport): string {
+  const folder = dirname(acceptedFile)
+  return `npx holdfast hunt${folder === 'races' ? '' : ` --out ${folder}`} --accept-gaps "your reason"`
 }
 
-export function isAllApart(report: Pick<HuntReport, 'results'>): boolean {
+export function openGapsOf({ gaps = [], accepted }: HuntReport): Gap[] {
+  return gaps.filter(({ id }) => !accepted.has(id))
+}
+
+/** Groups the accepted gaps by the team's reason. */
+export function acceptedGapsOf({ gaps = [], accepted }: HuntReport): PairGroup[] {
+  const all = gaps.filter(({ id }) => accepted.has(id))
+  return [...grouped(all, ({ id }) => accepted.get(id) ?? '')].map(([text, some]) => ({
+    text,
+    pairs: [...new Set(some.map(pairText))],
+  }))
+}
+
+export function gapText(gap: Gap): string {
+  return `${pairText(gap)}: ${gap.reason}. Remedy: ${gap.remedy}`
+}
+
+export function isComplete(report: HuntReport): boolean {
+  const { results, problems } = report
+  if (problems.length > 0 || results.some(({ kind }) => kind === 'unknown' || kind === 'untried'))
+    return false
+  return openGapsOf(report).length === 0 && !isAllApart(report)
+}
+
+/** True if no pair could be searched, and no gap says so. */
+export function isAllApart(report: HuntReport): boolean {
   const pairs = pairsOf(report)
-  return pairs.length > 0 && pairs.every(({ kind }) => kind === 'apart')
+  return !report.gaps?.length && pairs.length > 0 && pairs.every(({ kind }) => kind === 'apart')
 }
 
 export function verdictOf(report: HuntReport): string {
@@ -90,6 +125,7 @@ const LABELS = {
   clean: 'searched without a finding',
   noted: 'with a note or an accepted finding',
   apart: 'with incompatible rows',
+  doubtful: 'behind a lock in memory',
   unknown: 'without a verdict',
   untried: 'not finished in time',
 } as const

@@ -3,14 +3,16 @@
  * @see https://docs.oasis-open.org/sarif/sarif/v2.1.0/sarif-v2.1.0.html
  */
 import { join } from 'node:path'
-import { type HuntFinding, type ShownStep, shownSteps } from '../finding.ts'
+import { type HuntFinding, type ShownStep, shownSteps, summaryOf } from '../finding.ts'
 import {
   coverageNotes,
   explanationOf,
   failuresOf,
   findingsOf,
+  gapText,
   type HuntReport,
   isComplete,
+  openGapsOf,
   pairText,
   reasonsOf,
 } from './report.ts'
@@ -24,7 +26,11 @@ export function sarifOf(report: HuntReport, folder: string): string {
     ...(anomaly === 'half done' ? HALF_DONE_RULE : raceRule(anomaly)),
     help: { text: 'Run the race file with "npx holdfast race FILE". It fails until the code is fixed.' },
   }))
-  const notifications = [...report.problems, ...reasonsOf(report).map(({ text }) => text)]
+  const notifications = [
+    ...report.problems,
+    ...reasonsOf(report).map(({ text }) => text),
+    ...openGapsOf(report).map(gapText),
+  ]
   const run = {
     tool: { driver: { name: 'holdfast hunt', rules } },
     invocations: [
@@ -63,7 +69,7 @@ function ruleId(anomaly: string): string {
 }
 
 function resultOf(finding: HuntFinding, folder: string): object {
-  const { id, harm, anomaly, difference, remedy, file } = finding
+  const { id, harm, anomaly, remedy, file } = finding
   const placeOf = (path: string, startLine: number): object => ({
     physicalLocation: {
       artifactLocation: { uri: join(folder, path).split('/').map(encodeURIComponent).join('/') },
@@ -77,10 +83,14 @@ function resultOf(finding: HuntFinding, folder: string): object {
   const steps = shownSteps(finding)
   // A pull request can show only files of the repository. Every result needs a location.
   const own = steps.filter(
-    ({ location }) => location !== undefined && !location.file.includes('node_modules'),
+    ({ location }) => location !== undefined && !/node_modules|site-packages|\/gems\//.test(location.file),
   )
   const [main = placeOf(file ?? 'package.json', 1)] = own.slice(-1).flatMap(locationOf)
-  const sentences = [`${pairText(finding)}: ${difference}`, ...explanationOf(finding), `Remedy: ${remedy}`]
+  const sentences = [
+    `${pairText(finding)}: ${summaryOf(finding)}`,
+    ...explanationOf(finding),
+    `Remedy: ${remedy}`,
+  ]
   const text = [...sentences, ...(file === undefined ? [] : [`Repeat: npx holdfast race ${file}`])].join('\n')
   return {
     ruleId: ruleId(anomaly),

@@ -1,14 +1,19 @@
 /** Formats the results of a hunt for a terminal. Paths and commands are never broken across lines. Pure. */
+
 import { oneLine, plural } from 'holdfast/internal'
 import { cut } from '../../race/report/escape-text.ts'
-import { type HuntFinding, hasSameLines, shownSteps } from '../finding.ts'
+import { type HuntFinding, shownSteps } from '../finding.ts'
+import { ONE_PROCESS } from '../model.ts'
 import {
+  acceptedGapsOf,
+  acceptGapsCommand,
   countTexts,
   coverageTexts,
   explanationOf,
   failuresOf,
   findingsOf,
   type HuntReport,
+  openGapsOf,
   type PairGroup,
   pairsOf,
   pairText,
@@ -24,7 +29,7 @@ const MAX_PAIRS = 3
 /** Returns the races in full, followed by two lines for each note and each accepted finding. */
 export function findingLines(report: HuntReport, width: number): string[] {
   const isRemembered = (finding: HuntFinding): boolean =>
-    report.results.some((one) => one.isRemembered && one.findings.includes(finding))
+    report.results.some((one) => one.isRemembered && one.findings.some(({ id }) => id === finding.id))
   const brief = (label: string, finding: HuntFinding, text: string): string[] => [
     `${label}  ${pairText(finding)}`,
     ...wrapped(text, width, '  '),
@@ -40,14 +45,13 @@ export function findingLines(report: HuntReport, width: number): string[] {
   ]
   const failures = failuresOf(report)
   return [
-    ...failures.flatMap((finding, at) => {
-      if (failures.slice(0, at).some((one) => hasSameLines(one, finding))) return []
-      const others = failures.slice(at + 1).filter((one) => hasSameLines(one, finding))
+    ...failures.flatMap((finding) => {
+      const { otherPairs: others = [] } = finding
       return [
         `${titleOf(finding)}${isRemembered(finding) ? ' (remembered)' : ''}`,
         ...raceLines(finding, width),
-        ...(others.length > 0 ? [`  the same lines race in ${plural(others.length, 'more pair')}:`] : []),
-        ...others.flatMap((one) => [`    ${pairText(one)}`, `      ${one.file ?? one.id}`]),
+        ...(others.length > 0 ? [`  the same race shows in ${plural(others.length, 'more pair')}:`] : []),
+        ...others.map((pair) => `    ${pair}`),
         '',
       ]
     }),
@@ -68,7 +72,10 @@ function placeOf(finding: HuntFinding): string[] {
 }
 
 export function raceLines(finding: HuntFinding, width: number): string[] {
-  const texts = [...(finding.anomaly === 'half done' ? [] : [finding.difference]), ...explanationOf(finding)]
+  const texts = [
+    ...(finding.anomaly === 'half done' ? [] : [finding.headline ?? [], finding.difference].flat()),
+    ...explanationOf(finding),
+  ]
   return [
     ...texts.flatMap((text, at) =>
       wrapped(at === texts.length - 1 && finding.anomaly !== 'half done' ? `${text}:` : text, width, '  '),
@@ -106,6 +113,7 @@ function stepLines({ steps }: HuntFinding, width: number): string[] {
 export function summaryLines(report: HuntReport, width: number): string[] {
   const { results, problems, acceptedFile } = report
   const [race] = failuresOf(report)
+  const gaps = openGapsOf(report)
   const remembered = results.filter(({ isRemembered }) => isRemembered).length
   const calls = coverageTexts(report).flatMap((text) =>
     wrapped(text, width - 4, '').map((line, at) => (at === 0 ? '  ' : '    ') + line),
@@ -114,6 +122,18 @@ export function summaryLines(report: HuntReport, width: number): string[] {
     ...(calls.length > 0 ? ['CALLS', ...calls, ''] : []),
     ...unsearchedOf(report).flatMap((group) => groupLines('NOT SEARCHED: ', group, width)),
     ...reasonsOf(report).flatMap((group) => groupLines('NO VERDICT: ', group, width)),
+    ...acceptedGapsOf(report).flatMap((group) => groupLines('ACCEPTED GAPS: ', group, width)),
+    ...gaps.flatMap((gap) => [
+      `GAP  ${pairText(gap)}`,
+      ...wrapped(gap.reason, width, '  '),
+      ...wrapped(gap.remedy, width, '  remedy: '),
+    ]),
+    ...(gaps.length === 0
+      ? []
+      : [
+          `The hunt is incomplete until you close or accept ${plural(gaps.length, 'gap')}:`,
+          `  ${acceptGapsCommand(report)}`,
+        ]),
     ...problems.map((problem) => `PROBLEM ${problem}`),
     ...(race === undefined
       ? []
@@ -127,7 +147,10 @@ export function summaryLines(report: HuntReport, width: number): string[] {
     ...(results.some(({ kind }) => kind === 'untried')
       ? ['To continue, run the command again or raise --seconds.']
       : []),
-    ...(pairsOf(report).some(({ kind, findings }) => kind === 'clean' || findings.length > 0)
+    ...(pairsOf(report).some(
+      ({ findings, remarks }) =>
+        findings.some(({ harm }) => harm !== 'body') && !remarks?.includes(ONE_PROCESS),
+    )
       ? ['A and B ran in two processes, so locks in memory did not protect them.']
       : []),
     `${verdictOf(report)}: ${countTexts(report).join(', ')}`,

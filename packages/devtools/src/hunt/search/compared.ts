@@ -9,15 +9,25 @@ import type { PlainResponse } from './crash-replayer.ts'
  */
 const UPDATED_AT = /updated_?at$/i
 
-export function withoutUpdatedAt(row: SnapshotRow['r']): SnapshotRow['r'] {
-  return Object.fromEntries(Object.entries(row).filter(([name]) => !UPDATED_AT.test(name)))
+/** A JWT holds its time in whole seconds, so two tokens are equal or differ by chance. */
+const JWT = /\beyJ[\w-]+\.eyJ[\w-]+\.[\w-]+/g
+
+export function plainRow(row: SnapshotRow['r']): SnapshotRow['r'] {
+  const columns = Object.entries(row).filter(([name]) => !UPDATED_AT.test(name))
+  return Object.fromEntries(
+    columns.map(([name, value]) => [name, typeof value === 'string' ? withoutJwts(value) : value]),
+  )
+}
+
+function withoutJwts(text: string): string {
+  return text.replace(JWT, '(a JWT)')
 }
 
 export function plainResponse({ status, headers, body }: Response): PlainResponse {
   // A page shows far more than its request has decided.
   const isPage = /html/.test(headers['content-type'] ?? '') && (status < 400 || /<html\b/i.test(body))
   const title = () => (status < 400 ? undefined : /<title>([^<]*)/i.exec(body)?.[1]?.replace(/\s+/g, ' '))
-  return { status, location: headers.location, body: isPage ? title() : parsed(body) }
+  return { status, location: headers.location, body: isPage ? title() : parsed(withoutJwts(body)) }
 }
 
 function parsed(body: string): unknown {

@@ -3,6 +3,7 @@
  * reaches its proxy belongs to that request or to background work. The request's statements become steps of the
  * scheduler. Background work waits before its first statement, where it holds no lock, and runs between schedules.
  */
+
 import { setTimeout as delay } from 'node:timers/promises'
 import { ENDS_TRANSACTION, type Interception } from '../../race/postgres/enqueue-query.ts'
 import { sortUnordered } from '../../race/postgres/unordered-rows.ts'
@@ -18,6 +19,7 @@ import type { ProxyHandler } from '../proxy/proxy.ts'
 import type { WireResult } from '../proxy/results.ts'
 import type { Group, Note, Session } from '../proxy/session.ts'
 import { statementOf, type WireStatement } from '../proxy/statements.ts'
+import { WriteLog } from '../write-log.ts'
 import { Treatment, withoutTestSavepoint } from './treatment.ts'
 
 /** One request in one schedule. */
@@ -69,10 +71,14 @@ export class Copy implements ProxyHandler {
   phase: 'starting' | 'learning' | 'frozen' | 'login' = 'starting'
   /** When the last statement arrived. */
   lastMs = 0
-  /** The other copy, if both may use an outside server. */
+  /** The other copy, if both may use an outside server, or share a process. */
   rival: Copy | undefined
   /** For each kind of request, whether it sends statements after its response. Both copies share this. */
   lingers = new Map<string, boolean>()
+  /** The writes of the latest request. */
+  writes = new WriteLog()
+  /** The keys that requests have claimed or counted in a cache in memory, each with the name of its cache. */
+  readonly cacheKeys = new Map<string, string>()
   /** For each kind of request, its longest silence while it ran alone. */
   readonly #silencesMs = new Map<string, number>()
   #turn: Turn | undefined
@@ -132,6 +138,7 @@ export class Copy implements ProxyHandler {
       changed: () => this.#changed(100),
     }
     this.#turn = turn
+    this.writes = new WriteLog()
     this.#kind = kind
     task.exchanges.add(exchange)
     try {
@@ -344,6 +351,7 @@ export class Copy implements ProxyHandler {
       if (autocommit) step.autocommit = true
       running = run()
       const result = await running
+      this.writes.note(session, text, result, interception.catalog())
       if (result.error !== undefined) throw result.error
       await interception.sessions.answered(task, session, step, interception.catalog(), (own) =>
         session.query(own),

@@ -6,15 +6,20 @@
  * The tests stay paused after the last of these calls, so that they do not drop their tables. All forks are in the
  * process group of the command, and end with it. See docs/design/0055-fork-the-test.md.
  */
+
 import { messageOf } from 'holdfast/internal'
+import type { StepStatement } from '../../race/scheduler/task.ts'
+import { hasKind } from '../../sql/analyze.ts'
 import type { AdapterChannel } from '../channel.ts'
 import { Clones } from '../clones.ts'
 import type { DatabaseState } from '../database-state.ts'
 import { type Launched, launch, orUndefinedAfter, type Project, signalAll } from '../launch.ts'
-import type { DatabaseAddress, StopCondition } from '../model.ts'
+import type { DatabaseAddress, HttpRequest, StopCondition } from '../model.ts'
+import { moved, type ObservedCall } from '../move.ts'
 import type { Response } from '../protocols/send.ts'
 import { PgProxy } from '../proxy/proxy.ts'
 import type { SavedSession } from '../proxy/session.ts'
+import { statementOf } from '../proxy/statements.ts'
 import { RowReader } from '../recorded-rows.ts'
 import { Copy } from './copy.ts'
 import { STALL_MS } from './rehearse.ts'
@@ -22,9 +27,31 @@ import type { Server } from './searcher.ts'
 
 type Outcome = Omit<Response, 'bytes'> | { readonly problem: string }
 
-interface Image {
+/** Tells an image how to run its next fork. */
+interface Order {
+  readonly port: number
+  readonly aheadMs: number
+  /** The request to send in place of the test's own. */
+  readonly request: HttpRequest | undefined
+}
+
+/** An adapter's report before it leaves an image. */
+interface ImageStart {
+  readonly key: string
+  readonly request: HttpRequest
+  /** The local ports of its connections to the proxy. */
+  readonly ports: readonly number[]
+  /** True if the adapter itself makes the application's transactions commit. */
+  readonly commits?: boolean
+}
+
+interface Image extends ImageStart {
+  readonly atMs: number
+  /** The statements of the call as its test has made it, with the keys of this run. */
+  readonly statements: StepStatement[]
+  readonly sessions: (SavedSession | undefined)[]
   /** The runs for which the image has yet to fork. */
-  readonly orders: { readonly id: number; readonly port: number }[]
+  readonly orders: (Order & { readonly id: number })[]
   wake?: (value?: unknown) => void
   /** Why the call cannot be repeated. */
   problem?: string
@@ -42,6 +69,7 @@ export class ForkedTests {
   readonly #blocked: Set<string>
   readonly #copies = [new Copy(), new Copy()]
   readonly #proxies: PgProxy[] = []
+  readonly #copyAtPort = new Map<number, Copy>()
   readonly #images = new Map<string, Image>()
   readonly #rows = new Map<string, DatabaseState>()
   readonly #readers = new Map<string, RowReader>()
@@ -80,12 +108,17 @@ export class ForkedTests {
           const isOther = this.#targets.get(owner)?.database !== target.database
           this.#targets.set(owner, target)
           if (isOther) await this.#readRows(owner)
+          const image = this.#images.get(this.#current.get(owner) ?? '')
+          if (group.sql !== undefined) image?.statements.push({ task: '', ...statementOf(group) })
           session.reply(await group.run())
         },
       },
       handlersOf: (channel) => ({
-        image: ({ key, ports }: { key: string; ports: number[] }) => this.#save(channel(), key, ports),
+        image: (start: ImageStart) => this.#save(channel(), start),
+        claim: ({ port, key, cache }: { port: number; key: string; cache: string }) =>
+          void this.#copyAtPort.get(port)?.cacheKeys.set(key, cache),
         passed: async (key: string) => {
+          markHeldSessions(this.#images.get(key) as Image)
           this.#current.delete(channel())
           this.#missing.delete(key)
           if (this.#missing.size === 0) await new Promise(() => this.#pause(channel()))
@@ -139,7 +172,16 @@ export class ForkedTests {
       this.#proxies.push(proxy)
       const port = await proxy.route(database)
       copy.phase = 'frozen'
-      return { copy, operations: this.#rows, perform: ({ image = '' }) => this.#perform(image, port) }
+      this.#copyAtPort.set(port, copy)
+      return {
+        copy,
+        operations: this.#rows,
+        timeOf: (image) => this.#images.get(image)?.atMs ?? 0,
+        perform: ({ image = '' }, aheadMs, into) => {
+          const request = into === undefined ? undefined : moved(this.#callOf(image), this.#callOf(into))
+          return this.#perform(into ?? image, { port, aheadMs, request })
+        },
+      }
     })
     return (await Promise.all(servers)) as [Server, Server]
   }
@@ -151,12 +193,15 @@ export class ForkedTests {
   }
 
   /** Saves the rows, and the sessions whose clients have these ports. Returns the numbers of the sessions. */
-  async #save(owner: AdapterChannel, key: string, ports: readonly number[]): Promise<number[]> {
-    this.#images.set(key, { orders: [] })
+  async #save(owner: AdapterChannel, start: ImageStart): Promise<number[]> {
+    const { key, ports } = start
+    const image: Image = { ...start, atMs: Date.now(), statements: [], sessions: [], orders: [] }
+    this.#images.set(key, image)
     this.#current.set(owner, key)
     await this.#readRows(owner)
     const open = [...(this.#launched as Launched).proxy.sessions]
     const saved = await Promise.all(ports.map((port) => open.find((one) => one.clientPort === port)?.save()))
+    image.sessions.push(...saved)
     return saved.map((one) => this.#sessions.push(one) - 1)
   }
 
@@ -169,10 +214,16 @@ export class ForkedTests {
     this.#rows.set(key, await reader.read(own).finally(() => reader.close()))
   }
 
-  async #perform(key: string, port: number): ReturnType<Server['perform']> {
+  #callOf(key: string): ObservedCall {
+    return { ...(this.#images.get(key) as Image), state: this.#rows.get(key) }
+  }
+
+  async #perform(key: string, order: Order): ReturnType<Server['perform']> {
     const image = this.#images.get(key) as Image
-    const outcome = image.problem === undefined ? await this.#fork(image, port) : { problem: image.problem }
+    const outcome = image.problem === undefined ? await this.#fork(image, order) : { problem: image.problem }
     if (!('problem' in outcome)) return { response: { ...outcome, bytes: Buffer.from(outcome.body) } }
+    // A moved request says nothing about the test's own call.
+    if (order.request !== undefined) throw new Error(`it ${outcome.problem} in another test`)
     image.problem = outcome.problem
     throw new Error(this.problemOf(key))
   }
@@ -186,10 +237,10 @@ export class ForkedTests {
     )
   }
 
-  async #fork(image: Image, port: number): Promise<Outcome> {
+  async #fork(image: Image, order: Order): Promise<Outcome> {
     const [id, beganMs] = [++this.#count, performance.now()]
     const finished = new Promise<Outcome>((finish) => this.#runs.set(id, { finish }))
-    image.orders.push({ id, port })
+    image.orders.push({ id, ...order })
     image.wake?.()
     const leftMs = () =>
       Math.max(beganMs, ...this.#copies.map(({ lastMs }) => lastMs)) + SILENT_MS - performance.now()
@@ -200,4 +251,11 @@ export class ForkedTests {
     this.#runs.delete(id)
     return outcome ?? { problem: 'does not answer' }
   }
+}
+
+/** A call that releases a savepoint but never commits runs inside a transaction of its test. */
+function markHeldSessions({ statements, sessions, commits }: Image): void {
+  const sends = (kind: 'release' | 'commit'): boolean => statements.some((one) => hasKind(one, kind))
+  for (const session of sessions)
+    if (session) session.isHeldByTest = !commits && sends('release') && !sends('commit')
 }

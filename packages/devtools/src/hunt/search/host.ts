@@ -30,6 +30,7 @@ import type {
   DatabaseAddress,
   HttpRequest,
   HuntScenario,
+  Lane,
   PairVerdict,
   RemedySearch,
   Search,
@@ -40,9 +41,10 @@ import { send } from '../protocols/send.ts'
 import { withClient } from '../proxy/upstream.ts'
 import { RowReader } from '../recorded-rows.ts'
 import { type Secrets, secretsIn, secretsInFiles } from '../secrets.ts'
-import { Copy, POLLER_MS } from './copy.ts'
+import { POLLER_MS } from './copy.ts'
 import type { CrashVerdict } from './crash-check.ts'
 import { ForkedTests } from './forks.ts'
+import { Lanes } from './lanes.ts'
 import { Searcher, type Server } from './searcher.ts'
 
 export interface Host {
@@ -166,9 +168,15 @@ export function localSecrets({ env, root }: Pick<Project, 'env' | 'root'>): Secr
 }
 
 class RunningCopy implements Server {
-  readonly copy = new Copy()
+  readonly lanes = new Lanes()
+  readonly copy = this.lanes.own
   readonly clones: Clones
   readonly operations = new Map<string, DatabaseState>()
+  readonly guest: Server = {
+    copy: this.lanes.guest,
+    operations: this.operations,
+    perform: (action, aheadMs) => this.#perform(action, aheadMs, 'guest'),
+  }
   port = 0
   database!: DatabaseAddress
   /** Resolves with a description if the process that serves the requests ends. */
@@ -207,7 +215,7 @@ class RunningCopy implements Server {
       settings: { entry, ports: Object.fromEntries(ports) },
       env: serve === undefined ? {} : { PORT: String(this.port) },
       clones: this.clones,
-      handler: this.copy,
+      handler: this.lanes,
       handlersOf: (channel) => ({
         // Never reply to `arrive`. The application's process stays alive while it waits for the reply.
         arrive: (port?: number) =>
@@ -222,8 +230,9 @@ class RunningCopy implements Server {
           const own = [...launched.proxy.sessions].filter(({ login }) => login.owner === channel())
           this.operations.set(key, await reader.read(own).finally(() => reader.close()))
         },
+        claim: ({ key, cache }: Record<'key' | 'cache', string>) => void this.copy.cacheKeys.set(key, cache),
         outside: (target: string) => {
-          if (this.copy.isServing) this.#blocked.add(target)
+          if (this.copy.isServing || this.guest.copy.isServing) this.#blocked.add(target)
           return this.#isProbing || this.copy.phase !== 'starting'
         },
       }),
@@ -284,7 +293,15 @@ class RunningCopy implements Server {
     await Promise.all(moving.map((one) => one.moveTo({ ...one.target, database: database.database })))
   }
 
-  async perform({ request, operation }: Action, aheadMs: number): ReturnType<Server['perform']> {
+  perform(action: Action, aheadMs: number): ReturnType<Server['perform']> {
+    return this.#perform(action, aheadMs, 'own')
+  }
+
+  async #perform(
+    { request, operation }: Pick<Action, 'request' | 'operation'>,
+    aheadMs: number,
+    lane: Lane,
+  ): ReturnType<Server['perform']> {
     const settings = { aheadMs, isTraced: isTracing() }
     if (this.#configured !== JSON.stringify(settings)) {
       this.#configured = JSON.stringify(settings)
@@ -293,7 +310,7 @@ class RunningCopy implements Server {
     }
     if (request !== undefined)
       return { response: await send(this.port, request, this.#paused && this.#agent) }
-    return { value: await this.#paused?.call('run', operation) }
+    return { value: await this.#paused?.call('run', { key: operation, lane }) }
   }
 
   async secrets(): Promise<Secrets> {

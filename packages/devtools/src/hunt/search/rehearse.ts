@@ -1,4 +1,5 @@
 /** Runs the actions of a scenario serially, to check that they still behave as in the recording. */
+
 import { messageOf } from 'holdfast/internal'
 import type { Snapshot } from '../../race/oracle/noise.ts'
 import { openPgBackend } from '../../race/postgres/pg-backend.ts'
@@ -10,8 +11,11 @@ import { serially } from '../../race/search/preemption-search.ts'
 import { accessesOf } from '../../sql/accesses.ts'
 import type { SqlCatalog } from '../../sql/catalog.ts'
 import { literalsOf, shapeOf } from '../../sql/format.ts'
+import type { DatabaseState } from '../database-state.ts'
 import { type Action, digest, type HuntScenario, type PairVerdict, type Search } from '../model.ts'
 import { writtenTables } from '../predict.ts'
+import { tablesMet } from '../uses.ts'
+import type { WriteLog } from '../write-log.ts'
 import { windowsOf } from './windows.ts'
 
 /** The number of runs to reserve for the serial orders and for the schedules that the explorer suggests. */
@@ -34,8 +38,18 @@ interface Runs {
   /** Enough for the serial orders, the suggested schedules, and an interruption before each write. */
   readonly likely: number
   readonly needed: number
-  /** The suspected writes that did not happen. The search can still find a race, but cannot pass. */
+  /** The suspected writes that did not happen or were not committed. The search can still find a race, but cannot pass. */
   readonly untested: readonly string[]
+  /** The tables in which the actions have used a common row. */
+  readonly met: readonly string[]
+}
+
+/** A pair of actions that is ready to run. */
+export interface PreparedRace extends Race {
+  /** The rows from which each run starts. */
+  readonly state: DatabaseState
+  /** Returns the writes of both actions in the latest run. */
+  writes(): readonly WriteLog[]
 }
 
 interface SerialRun {
@@ -76,17 +90,20 @@ export async function withSerialRuns<T>(
  * @param used receives the tables that the actions use
  */
 export function rehearse(
-  race: Race,
+  race: PreparedRace,
   { scenario, expected = [], contested = [] }: Search,
   twice: boolean,
   used: Set<string>,
 ): Promise<Runs | Declined> {
   const [first, second] = scenario.actions
+  const [met, logs] = [new Set<string>(), new Map<SerialRun, readonly WriteLog[]>()]
   return withSerialRuns(race, async (runSerially) => {
     const runOrder = async (order: number[]): Promise<SerialRun> => {
       const ran = await runSerially(order)
       for (const { table } of ran.sent.flat().flatMap((step) => accessesOf(step, ran.catalog)))
         used.add(table)
+      for (const table of tablesMet(ran.sent, { ...race.state, catalog: ran.catalog })) met.add(table)
+      logs.set(ran, race.writes())
       return ran
     }
     const run = await runOrder([0, 1])
@@ -102,12 +119,27 @@ export function rehearse(
       const missing = writes.filter((table) => contested[task]?.includes(table) && !written.includes(table))
       return missing.length === 0 ? [] : [unwrittenText(name, missing)]
     }
-    const runsFor = (other: SerialRun): Runs => {
+    const runsFor = (other: SerialRun): Runs | Declined => {
+      const untested = [
+        ...omitted(run, 0),
+        ...omitted(other, 1),
+        ...uncommitted(first, logs.get(run)?.[0]),
+        ...uncommitted(second, logs.get(other)?.[1]),
+      ]
+      // A race file has no `contested`. Its calls may rightly stop meeting once the code is fixed.
+      if (met.size + untested.length === 0 && contested.length > 0 && digest(first) !== digest(second))
+        return { kind: 'apart', reason: 'the calls used different rows' }
       const likely = GUESSED_RUNS + windowsOf(run.sent[0]).length + windowsOf(other.sent[1]).length
       const needed = Math.max(likely, run.steps.length > SHORT.steps ? 0 : SHORT.runs)
-      return { likely, needed, untested: [...omitted(run, 0), ...omitted(other, 1)] }
+      return { likely, needed, untested, met: [...met] }
     }
-    if (deviationOf(second, run, 1) === undefined && omitted(run, 1).length === 0) return runsFor(run)
+    if (
+      deviationOf(second, run, 1) === undefined &&
+      omitted(run, 1).length === 0 &&
+      met.size > 0 &&
+      uncommitted(second, logs.get(run)?.[1]).length === 0
+    )
+      return runsFor(run)
     const reversed = await runOrder([1, 0])
     const other = deviationOf(second, reversed, 1)
     if (other === undefined) return runsFor(reversed)
@@ -120,6 +152,16 @@ export function rehearse(
       isUnauthorized: statusOf(second, reversed.results[1]) === UNAUTHORIZED,
     }
   })
+}
+
+/** A write that is never committed leaves the same rows in every schedule, so the search would pass blindly. */
+function uncommitted({ name, kept = [] }: Action, log: WriteLog | undefined): string[] {
+  const tables = kept.filter((table) => log?.written.has(table) && !log.committed.has(table))
+  return tables.length === 0
+    ? []
+    : [
+        `${name} did not commit its write to ${tables.join(', ')}: let the application commit in its test, or use --serve`,
+      ]
 }
 
 /** Matches timestamps and generated ids, which change from one run to the next. */

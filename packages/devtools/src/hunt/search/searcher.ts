@@ -7,12 +7,14 @@
  * rehearsal fails, the searcher tries the next entry of `SETTINGS`.
  */
 
+import { isDeepStrictEqual } from 'node:util'
 import { isHoldfastError, messageOf } from 'holdfast/internal'
 import { exploreOnce } from '../../race/explore.ts'
 import type { Interception } from '../../race/postgres/enqueue-query.ts'
-import { type Race, resolveRaceOptions } from '../../race/race.ts'
+import { resolveRaceOptions } from '../../race/race.ts'
 import { type Proposal, propose } from '../../race/remedy/propose.ts'
 import { tryRemedies } from '../../race/remedy/try-remedies.ts'
+import { headline } from '../../race/report/difference-text.ts'
 import { type RemedyResult, recommended } from '../../race/report/remedy-result.ts'
 import { wantsRemedies, withRemedies } from '../../race/report/report.ts'
 import { realNow, wallClock } from '../../race/scheduler/real-time.ts'
@@ -28,6 +30,7 @@ import {
   type DatabaseAddress,
   digest,
   type HuntScenario,
+  ONE_PROCESS,
   type PairVerdict,
   type RemedySearch,
   type Search,
@@ -35,11 +38,12 @@ import {
 import type { Response } from '../protocols/send.ts'
 import { connectTo, storeOf } from '../proxy/upstream.ts'
 import { RowReader } from '../recorded-rows.ts'
-import { plainResponse, withoutUpdatedAt } from './compared.ts'
+import { inLanguageOf } from '../wording.ts'
+import { plainResponse, plainRow } from './compared.ts'
 import type { Copy } from './copy.ts'
 import { type CrashVerdict, checkCrash } from './crash-check.ts'
 import { Replayer } from './crash-replayer.ts'
-import { type Declined, observe, rehearse, STALL_MS, unknown } from './rehearse.ts'
+import { type Declined, observe, type PreparedRace, rehearse, STALL_MS, unknown } from './rehearse.ts'
 import { RESPONSE, unstablePlaces, withoutPlaces } from './unstable.ts'
 import { windowsOf } from './windows.ts'
 
@@ -48,10 +52,19 @@ export interface Server {
   readonly copy: Copy
   /** The rows before each operation or image that the copy has reached. */
   readonly operations: ReadonlyMap<string, DatabaseState>
-  /** Sends a request or calls an operation. In Node, the clock is `aheadMs` ahead from then on. */
+  /** Runs a second operation in the process of this copy. */
+  readonly guest?: Server
+  readonly lanes?: { readonly overlaps: number }
+  /** Returns the time at which a test has left this image. */
+  timeOf?(image: string): number
+  /**
+   * Sends a request or calls an operation. In Node and in forks, the clock is `aheadMs` ahead from then on.
+   * @param into the image whose test sends a moved request
+   */
   perform(
     action: Pick<Action, 'request' | 'operation' | 'image'>,
     aheadMs: number,
+    into?: string,
   ): Promise<{ readonly response?: Response; readonly value?: unknown }>
 }
 
@@ -96,6 +109,8 @@ export class Searcher {
   readonly #cachedTables = new Set<string>()
   /** The places that vary by chance, for each pair of actions. */
   readonly #unstable = new Map<string, Set<string>>()
+  /** For each pair of operations, the server that runs B. */
+  readonly #seconds = new Map<string, Server>()
   /** The entry of `SETTINGS` with which the last search succeeded. It is tried first. */
   #setting: Setting = 'no cache'
   /**
@@ -109,7 +124,6 @@ export class Searcher {
     this.#store = storeOf(application.database)
     const [{ copy: a }, { copy: b }] = application.servers
     b.lingers = a.lingers
-    if (application.hasOutside) [a.rival, b.rival] = [b, a]
   }
 
   async search(search: Search): Promise<PairVerdict> {
@@ -130,7 +144,8 @@ export class Searcher {
       if (blocked.size > 0) return blockedCall(blocked)
       if (verdict.kind === 'searched') this.#setting = setting
       if (verdict.kind === 'apart' && verdict.isUnauthorized) apart = verdict
-      else if (verdict.kind !== 'unknown' || isFinal || realNow() > endMs) return verdict
+      else if (verdict.kind !== 'unknown' || isFinal) return verdict
+      else if (realNow() > endMs) return Object.values(verdicts)[0] ?? verdict
       verdicts[setting] = verdict
     }
     return apart ?? (verdicts['warm cache'] as PairVerdict)
@@ -191,11 +206,11 @@ export class Searcher {
         [proposal],
       )
       results.push(...tried)
-      if (tried.some(({ result }) => result === 'removes')) return recommended(finding.advice, results)
+      if (tried.some(({ result }) => result === 'removes')) break
     }
     return results.every(({ result }) => result === 'not tried')
       ? undefined
-      : recommended(finding.advice, results)
+      : inLanguageOf(finding.steps, recommended(finding.advice, results))
   }
 
   async observe(scenario: HuntScenario): Promise<string[] | undefined> {
@@ -206,9 +221,9 @@ export class Searcher {
     }
   }
 
-  /** Each fork starts from the same memory and has the real clock, so one setting is as good as another. */
+  /** Each fork starts from the same memory as its test, so only the clock can make a difference. */
   #settingsFor({ actions: [{ image }] }: HuntScenario | CrashScenario): Iterable<Setting> {
-    return image === undefined ? new Set([this.#setting, ...SETTINGS]) : ['warm cache']
+    return image === undefined ? new Set([this.#setting, ...SETTINGS]) : ['recorded clock', 'warm cache']
   }
 
   /** If equal runs had different outcomes, searches again without the places that vary by chance. */
@@ -240,7 +255,9 @@ export class Searcher {
   }
 
   async #attempt(search: Search, setting: Setting, endMs: number, used: Set<string>): Promise<SearchAttempt> {
-    const { scenario, stopsEarly = false } = search
+    const { scenario } = search
+    const [a, b] = this.#application.servers
+    for (const { copy } of [a, b]) copy.cacheKeys.clear()
     const race = await this.#prepare(scenario, setting)
     const runs = await rehearse(race, search, setting === 'no cache', used)
     if ('reason' in runs) return runs
@@ -252,14 +269,26 @@ export class Searcher {
       ...search.options,
       seconds: Math.max(1, (endMs - realNow()) / 1_000),
     })
-    const found = await exploreOnce(
-      { ...race, stopsEarly },
-      search.isBrief ? { ...options, schedules: BRIEF_RUNS } : options,
-    )
+    const overlaps = a.lanes?.overlaps
+    const found = await exploreOnce(race, search.isBrief ? { ...options, schedules: BRIEF_RUNS } : options)
     const report = withHarmlessRemovals(found.report, scenario)
     const { finding, coverage } = report
     if (finding?.anomaly === 'state outlives setup')
       return { ...unknown(finding.explanation), isUnstable: true }
+    const [, cache] = [...a.copy.cacheKeys].find(([key]) => b.copy.cacheKeys.has(key)) ?? []
+    if (cache !== undefined && finding?.difference !== undefined && finding.harm !== 'body')
+      return {
+        kind: 'doubtful',
+        reason: `both claim one key in the cache ${cache}, of which each process has its own copy. If that is not a lock, they race: ${headline(finding, report.tasks)}`,
+        remedy: 'run the tests with a cache server, and pass --allow HOST:PORT',
+      }
+    const isOneProcess = (await this.#secondServer(scenario)) !== b
+    if (isOneProcess && a.lanes?.overlaps === overlaps)
+      return {
+        kind: 'doubtful',
+        reason: 'they ran in one process, where a mutex in memory or a single connection kept them apart',
+        remedy: 'give the test a pool of connections, or fixed ids and secrets',
+      }
     // Check that the requests still work. A token may have expired during the search, for example.
     const stillUsed = new Set<string>()
     const afterwards = await rehearse(race, search, false, stillUsed)
@@ -287,7 +316,11 @@ export class Searcher {
       report: { ...withRemedies(report, remedies), failing: [], untested, ok },
       needsLogin: setting === 'new login',
       tables: [...new Set([...used, ...this.#cachedTables])],
-      ignored: ignoredRemarks([...this.#unstableOf(scenario), ...found.ignored]),
+      met: runs.met,
+      ignored: [
+        ...ignoredRemarks([...this.#unstableOf(scenario), ...found.ignored]),
+        ...(isOneProcess ? [ONE_PROCESS] : []),
+      ],
       isComplete:
         coverage.seconds < options.seconds || coverage.schedules >= Math.min(needed, options.schedules),
     }
@@ -297,8 +330,13 @@ export class Searcher {
    * Loads the recorded rows and builds the `Race`. The `Race` has no `setup`, so the explorer restores these
    * rows before each run.
    */
-  async #prepare(scenario: HuntScenario, setting: Setting): Promise<Race> {
-    const { servers } = this.#application
+  async #prepare(scenario: HuntScenario, setting: Setting, other?: Server): Promise<PreparedRace> {
+    const state = this.#forkedRows(scenario)?.state ?? this.#rowsOf(scenario)
+    const servers = [this.#application.servers[0], other ?? (await this.#secondServer(scenario))] as const
+    const [a, b] = servers
+    const mayWait = this.#application.hasOutside || b === a.guest
+    a.copy.rival = mayWait ? b.copy : undefined
+    b.copy.rival = mayWait ? a.copy : undefined
     const { actions: recorded } = scenario
     const [first, second] = recorded
     const unstable = this.#unstableOf(scenario)
@@ -308,19 +346,20 @@ export class Searcher {
     for (const [at, server] of servers.entries()) {
       const given = recorded[at] as Action
       const action = setting === 'new login' ? await this.#logIn(server, given) : given
-      const perform = this.#taskOf(server, action, () => aheadMs)
+      const perform = this.#taskOf(server, action, () => aheadMs, action.isMoved ? first.image : undefined)
       tasks['AB'.charAt(at)] = async () => withoutPlaces(await perform(), RESPONSE, unstable)
     }
-    await this.#load(this.#forkedRows(scenario)?.state ?? this.#rowsOf(scenario))
+    await this.#load(state)
     return {
+      state,
+      writes: () => servers.map(({ copy }) => copy.writes),
       name: `${first.name} × ${second.name}`,
       definition: { store: this.#store, tasks },
       aheadMs: () => {
         aheadMs = clock()
         return aheadMs
       },
-      compared: ({ t, r }) =>
-        unstable.has(t) ? [] : { t, r: withoutPlaces(withoutUpdatedAt(r), t, unstable) },
+      compared: ({ t, r }) => (unstable.has(t) ? [] : { t, r: withoutPlaces(plainRow(r), t, unstable) }),
       windows: windowsOf,
       rejectsServerErrors: true,
       remote: {
@@ -332,8 +371,30 @@ export class Searcher {
     }
   }
 
+  /**
+   * An operation is a closure over the ids and secrets that its own process has generated. If B behaves differently
+   * in the second copy, it runs beside A in the first. Two processes are better, because they share no mutex.
+   */
+  async #secondServer(scenario: HuntScenario): Promise<Server> {
+    const [{ guest }, second] = this.#application.servers
+    const operations = scenario.actions.map(({ operation }) => operation)
+    if (guest === undefined || operations.includes(undefined)) return second
+    const behavior = async (server: Server) =>
+      observe(await this.#prepare(scenario, 'warm cache', server), scenario)
+    const chosen =
+      this.#seconds.get(digest(operations)) ??
+      (isDeepStrictEqual(await behavior(second), await behavior(guest)) ? second : guest)
+    this.#seconds.set(digest(operations), chosen)
+    return chosen
+  }
+
   /** Returns a function that tells how far ahead the application's clock is in the next run. */
-  #clockOf({ atMs }: Pick<HuntScenario, 'atMs'>, setting: Setting): () => number {
+  #clockOf(scenario: HuntScenario | CrashScenario, setting: Setting): () => number {
+    // A token of a later call must not seem to come from the future.
+    const times = scenario.actions.flatMap(({ image = '', isMoved }) =>
+      isMoved ? [] : (this.#application.servers[0].timeOf?.(image) ?? []),
+    )
+    const atMs = times.length === 0 ? scenario.atMs : Math.max(...times)
     const fixedMs = setting === 'recorded clock' ? atMs - wallClock() : 0
     return () => {
       if (setting === 'advancing clock') this.#aheadMs += CACHE_MS
@@ -350,32 +411,28 @@ export class Searcher {
     return { state, after: operations.get(imageAfter(image)) }
   }
 
-  /** An operation is a closure over the ids of one run. It needs the rows of that run, in both copies. */
+  /** An operation is a closure over the ids of one run. It needs the rows of that run. */
   #rowsOf({ actions, state }: HuntScenario): DatabaseState {
     for (const { name, operation } of actions)
       if (operation !== undefined && !this.#application.servers.every((one) => one.operations.has(operation)))
         throw new Error(
           `cannot repeat ${name}, because the second run of your command did not reach that call`,
         )
-    const [a, b] = this.#application.servers.map(({ operations }) =>
-      operations.get(actions[0].operation ?? ''),
-    )
-    const idsOf = (rows: DatabaseState | undefined): string =>
-      digest(Object.values(rows?.tables ?? {}).map((table) => table.rows.map(([id]) => id).sort()))
-    if (actions[1].operation !== undefined && idsOf(a) !== idsOf(b))
-      throw new Error(
-        `the two copies have created different ids for ${actions[0].name}: use fixed ids in its test`,
-      )
-    return a ?? state
+    return this.#application.servers[0].operations.get(actions[0].operation ?? '') ?? state
   }
 
-  #taskOf(server: Server, action: Action, aheadMs: () => number): () => Promise<unknown> {
+  #taskOf(
+    server: Server,
+    action: Action,
+    aheadMs: () => number,
+    into: string | undefined,
+  ): () => Promise<unknown> {
     const { copy } = server
     return async () => {
       // A declined request does not show what a successful one does.
       const { response, value } = await copy.run(
         action,
-        () => server.perform(action, aheadMs()),
+        () => server.perform(action, aheadMs(), into),
         (one) => (one.response?.status ?? 200) === action.status,
       )
       return response === undefined ? value : plainResponse(response)
@@ -397,7 +454,8 @@ export class Searcher {
   }
 
   async #drain(): Promise<void> {
-    for (const { copy } of this.#application.servers) await copy.drain()
+    const [a, b] = this.#application.servers
+    for (const server of [a, b, a.guest]) await server?.copy.drain()
   }
 
   async #load(state: DatabaseState): Promise<void> {

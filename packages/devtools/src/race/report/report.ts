@@ -4,7 +4,7 @@ import type { Harm } from '../oracle/harm.ts'
 import type { RunOutcome } from '../oracle/outcome.ts'
 import type { RaceOptions } from '../race.ts'
 import type { WaitEdge } from '../scheduler/run-record.ts'
-import type { Step } from '../scheduler/task.ts'
+import type { Frame, Step } from '../scheduler/task.ts'
 import type { Diagnosis } from './anomaly.ts'
 import { type RemedyResult, recommended } from './remedy-result.ts'
 import type { SourceLocation } from './source-location.ts'
@@ -19,6 +19,8 @@ export interface ReportedStep extends Omit<Step, 'callStack'> {
   readonly writes: readonly string[]
   /** The line of code that sent the statement, or else the nearest line that is known. */
   readonly location: SourceLocation | undefined
+  /** @internal Set for `holdfast hunt`. The callers, innermost first. */
+  readonly stack?: readonly Frame[]
 }
 
 /** A finding as `ScheduleRunner` reports it, before the explorer adds its analysis. */

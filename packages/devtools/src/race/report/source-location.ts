@@ -15,6 +15,7 @@ export interface SourceLocation {
 /** Remembers the locations from traced runs, and applies them to the same statements of other runs. */
 export class StepLocations {
   readonly #known = new Map<string, SourceLocation>()
+  readonly #stacks = new Map<string, readonly Frame[]>()
   readonly #traced = new Set<string>()
 
   /** True if a traced run has already had all of these statements. */
@@ -31,9 +32,16 @@ export class StepLocations {
       for (const [at, frame] of frames.entries()) {
         if (frame === undefined) continue
         const location = originalLocation(frame)
-        for (const key of keys[steps.indexOf(traced[at] as Step)] ?? []) this.#known.set(key, location)
+        for (const key of keys[steps.indexOf(traced[at] as Step)] ?? []) {
+          this.#known.set(key, location)
+          this.#stacks.set(key, traced[at]?.callStack?.() ?? [])
+        }
       }
     }
+  }
+
+  stacksOf(steps: readonly Step[]): (readonly Frame[] | undefined)[] {
+    return keysOf(steps).map((keys) => keys.map((key) => this.#stacks.get(key)).find(Boolean))
   }
 
   of(steps: readonly Step[]): (SourceLocation | undefined)[] {
@@ -145,7 +153,7 @@ function originalLocation({ file, line, column }: Frame): SourceLocation {
   return { file, line, source: lineOf(code, line) }
 }
 
-function textOf(file: string): string | undefined {
+export function textOf(file: string): string | undefined {
   try {
     return readFileSync(file, 'utf8')
   } catch {

@@ -83,6 +83,8 @@ function originHere(): Origin {
 
 /** Matches `at NAME (PLACE)` and `at PLACE`. A path may contain parentheses. */
 const FRAME = /^\s*at (?:.*? \((.+):(\d+):(\d+)\)|(?:async )?(.+):(\d+):(\d+))$/
+/** Matches the NAME, without the parts that depend on how the function was called. */
+const FUNCTION = /^\s*at (?:async )?(?:(?:Object|Module|Function|Proxy)\.)?(.*?)(?: \[as .*\])? \(.*\)$/
 
 function framesOf(stack: string): Frame[] {
   return String(stack)
@@ -94,6 +96,6 @@ function framesOf(stack: string): Frame[] {
       const isOwn = isUsersFile(file)
       // The remaining files outside node_modules belong to a linked checkout of Holdfast.
       if (!isOwn && !file.includes('node_modules')) return []
-      return { file, line: Number(line), column: Number(column), isOwn }
+      return { file, line: Number(line), column: Number(column), isOwn, name: FUNCTION.exec(text)?.[1] }
     })
 }

@@ -35,6 +35,8 @@ export interface Frame {
   readonly column: number
   /** False if the file belongs to a dependency. */
   readonly isOwn: boolean
+  /** The function, as the runtime names it. */
+  readonly name?: string | undefined
 }
 
 /** State that a task left in a connection of a pool. */

@@ -375,6 +375,7 @@ export class ScheduleRunner {
   #findingOf(executed: ExecutedSchedule, fault: Fault, difference?: Difference): JudgedFinding {
     const { run, violated } = executed
     const locations = this.#locations.of(run.steps)
+    const stacks = this.#race.remote === undefined ? [] : this.#locations.stacksOf(run.steps)
     return {
       ...fault,
       // A fault that needs no comparison, such as a lock that stays in the pool, ranks like a failed request.
@@ -385,7 +386,10 @@ export class ScheduleRunner {
       remedies: [],
       schedule: encodeSchedule(run.choices),
       preemptions: preemptions(run.choices, run.ready),
-      steps: run.steps.map((step, at) => reportedStep(step, locations[at], this.catalog)),
+      steps: run.steps.map((step, at) => ({
+        ...reportedStep(step, locations[at], this.catalog),
+        ...(stacks[at] && { stack: stacks[at] }),
+      })),
       deadlock: run.deadlock,
       outcome: this.#outcomeOf(executed),
       serial: this.#oracle.seen(),

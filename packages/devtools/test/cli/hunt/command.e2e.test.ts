@@ -28,6 +28,7 @@ it('finds the races of the example shop, remembers them, and finds none after th
     requests: 6,
     pairs: 4,
     notSearched: [],
+    gaps: [],
     calls: expect.arrayContaining([{ name: buy, recorded: 1, searched: 1, leftOut: {} }]),
     outsideWrites: expect.arrayContaining(['product']),
     halfDone: [],
@@ -38,22 +39,18 @@ it('finds the races of the example shop, remembers them, and finds none after th
       race([redeem, redeem], 'redemption: 1 row too many'),
       race(['POST /customers', 'POST /customers'], 'customer: 1 row too many'),
       race([buy, buy], 'stock is 4 instead of 3'),
-      race([buy, 'POST /products/:sku/restock'], 'stock is 4 instead of 14'),
+      expect.objectContaining({ pair: [buy, buy], otherPairs: [`${buy} × POST /products/:sku/restock`] }),
     ]),
   })
   // TypeORM has lost the stack by the time that it sends a statement.
   const steps = JSON.parse(first.out).races.flatMap((one: HuntFinding) => one.steps)
-  for (const call of [
-    "tx.findOne('product'",
-    "manager.findOneBy('customer', { email })",
-    "manager.increment('product'",
-  ])
+  for (const call of ["tx.findOne('product'", "manager.findOneBy('customer', { email })"])
     expect(steps).toContainEqual(
       expect.objectContaining({
         location: { file: 'shop.mjs', line: expect.any(Number), source: expect.stringContaining(call) },
       }),
     )
-  expect(readFileSync(folder.file('hunt.xml'), 'utf8')).toContain('tests="5" failures="4" errors="0"')
+  expect(readFileSync(folder.file('hunt.xml'), 'utf8')).toContain('tests="4" failures="3" errors="0"')
   expect(await rows('select stock, last_value from product, purchase_id_seq')).toEqual([
     { stock: 14, last_value: '1' },
   ])
@@ -149,18 +146,25 @@ it('leaves the rows and no clone when a signal ends the search', async () => {
   expect(await rows(clonesOf(child.pid))).toEqual([])
 })
 
-it('searches an operation under Vitest, whose test creates and drops its table', async () => {
-  const { run, rows, folder } = await project()
-  cpSync(folder.file('jobs.mjs'), folder.file('jobs.test.mjs'))
-  const { out, all } = await run('hunt --no-remedies -- node node_modules/vitest/vitest.mjs run')
-  expect(out, all).toMatch(/RACE {2}add interest × add interest\n.*balance is 105 instead of 110/)
-  const line =
-    readFileSync(folder.file('jobs.mjs'), 'utf8')
-      .split('\n')
-      .findIndex((text) => text.includes('select balance')) + 1
-  expect(out).toContain(`reads saving at jobs.test.mjs:${line}\n`)
-  expect(await rows(`select to_regclass('saving') as name`)).toEqual([{ name: null }])
-})
+it.each(['forks', 'threads'])(
+  'searches an operation in the %s of Vitest, whose test creates and drops its table',
+  async (pool) => {
+    const { run, rows, folder } = await project()
+    cpSync(folder.file('jobs.mjs'), folder.file('jobs.test.mjs'))
+    const { out, all } = await run(
+      `hunt --no-remedies -- node node_modules/vitest/vitest.mjs run --pool ${pool}`,
+    )
+    expect(out, all).toMatch(
+      /RACE {2}add interest × add interest\n.*overwrites.*\n.*balance is 105 instead of 110/,
+    )
+    const line =
+      readFileSync(folder.file('jobs.mjs'), 'utf8')
+        .split('\n')
+        .findIndex((text) => text.includes('select balance')) + 1
+    expect(out).toContain(`reads saving at jobs.test.mjs:${line}\n`)
+    expect(await rows(`select to_regclass('saving') as name`)).toEqual([{ name: null }])
+  },
+)
 
 it('has no verdict without requests, and says why a database cannot be cloned', async () => {
   const { run, url, folder } = await project()

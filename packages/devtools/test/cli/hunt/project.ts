@@ -21,7 +21,7 @@ export async function project(sources = 'packages/devtools/test/cli/hunt/fixture
   cpSync(join(root, sources), folder.path, { recursive: true })
   mkdirSync(folder.file('node_modules'))
   linkPackages(folder.path)
-  for (const name of ['pg', 'express', 'fastify', 'libsql', 'postgres', 'typeorm', 'vitest'])
+  for (const name of ['pg', 'express', 'fastify', 'hono', 'libsql', 'postgres', 'typeorm', 'vitest'])
     symlinkSync(join(root, 'node_modules', name), folder.file(`node_modules/${name}`))
   function start(line: string | readonly string[], env: Record<string, string> = {}) {
     const child = spawn(

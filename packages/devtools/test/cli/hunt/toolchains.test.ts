@@ -1,7 +1,7 @@
 /** The shops in Go, Java and Ruby. They need `go`, a JDK, Maven and Rails, and download their drivers. */
 import { execSync } from 'node:child_process'
 import { expect, it } from 'vitest'
-import { expectFourRaces, shop } from './shops.ts'
+import { expectFourRaces, QUICK, shop } from './shops.ts'
 
 const JARS = ['org.postgresql:postgresql:42.7.4', 'com.zaxxer:HikariCP:5.1.0', 'org.slf4j:slf4j-api:2.0.16']
 const fetchJars = JARS.map((jar) => `mvn -q dependency:copy -Dartifact=${jar} -DoutputDirectory=lib`).join(
@@ -28,3 +28,16 @@ it.each(['ruby', 'rspec'])(
     expect(JSON.stringify(races)).toContain('account.update!(balance')
   },
 )
+
+it('lets actions from different Rails tests meet, and confirms no race behind a lock in the cache', async () => {
+  const { out, all } = await (await shop()).run([...QUICK, '--', 'ruby', 'rails_separate.rb'])
+  expect(JSON.parse(out), all).toMatchObject({
+    races: [
+      {
+        difference: expect.stringContaining('100 instead of 130'),
+        remedy: expect.stringContaining('with_lock'),
+      },
+    ],
+    gaps: [{ reason: expect.stringContaining('NullStore') }],
+  })
+})

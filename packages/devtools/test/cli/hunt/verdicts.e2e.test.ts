@@ -80,6 +80,10 @@ it('sorts races by harm, searches each branch of a route, and passes once they a
     "POST /signup: member: 1 row too many (device 'phone'), and 1 more difference",
     expect.stringMatching(/^POST \/tags: [AB] returned status 500 instead of 409$/),
   ])
+  expect(races.map(({ headline }) => headline).sort()).toEqual([
+    'a request fails with a server error',
+    ...Array(3).fill('both succeeded; one after the other, the second is refused'),
+  ])
 
   const accept = (reason: string) =>
     writeFileSync(
@@ -157,13 +161,15 @@ export async function withdraw(q: Query) {
   })
 })
 
-it('prints a race once if several routes share its lines, and writes a file for each pair', async () => {
-  const { hunt } = await application('create table settings (id serial primary key); create table page ()', {
-    routes: {
-      'POST /a': 'await ensureSettings()',
-      'POST /b': `await q('select from page'); await ensureSettings()`,
-    },
-    client: `async function ensureSettings() {
+it('counts a race once in every format if several routes share its function', async () => {
+  const { hunt, folder } = await application(
+    'create table settings (id serial primary key); create table page ()',
+    {
+      routes: {
+        'POST /a': 'await ensureSettings()',
+        'POST /b': `await q('select from page'); await ensureSettings()`,
+      },
+      client: `async function ensureSettings() {
         const found = await q('select id from settings')
         if (found.length === 0) await q('insert into settings default values')
       }
@@ -171,12 +177,20 @@ it('prints a race once if several routes share its lines, and writes a file for 
         await q('delete from settings')
         await send(route)
       }`,
-  })
-  const { code, out } = await hunt()
+    },
+  )
+  const { code, out } = await hunt('--no-remedies --schedules 10 --html h.html --sarif h.sarif --junit h.xml')
   expect(code).toBe(1)
   expect(out.match(/^RACE /gm)).toHaveLength(1)
-  expect(out).toContain('the same lines race in 2 more pairs')
-  expect(out.match(/races\/\S+\.race\.mjs/g)).toHaveLength(3)
+  expect(out).toContain('the same race shows in 2 more pairs')
+  expect(out).toContain('1 race confirmed')
+  expect(readdirSync(folder.file('races'))).toEqual([expect.stringMatching(/^ensuresettings-/)])
+  for (const [file, mark] of [
+    ['h.html', /<details/g],
+    ['h.sarif', /holdfastFinding/g],
+    ['h.xml', /<failure/g],
+  ] as const)
+    expect(readFileSync(folder.file(file), 'utf8').match(mark), file).toHaveLength(1)
 })
 
 it("reports status 500 for a duplicate, even if the error shows the winner's generated id", async () => {

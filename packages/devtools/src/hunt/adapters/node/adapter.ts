@@ -1,3 +1,4 @@
+import type { Socket } from 'node:net'
 import type { AdapterChannel } from '../../channel.ts'
 import type { AdapterSettings } from '../../model.ts'
 import type { Note } from '../../proxy/session.ts'
@@ -11,7 +12,7 @@ export interface Adapter {
   /** The methods that the `holdfast` process may call. */
   readonly handlers: Record<string, (argument: never) => unknown>
   /** Returns what the proxy should know about the statement that is being sent. */
-  note(): Note | undefined
+  note(socket: Socket): Note | undefined
   script(): string
   isTest(): boolean
 }

@@ -10,6 +10,8 @@ import type { Adapter, Any } from './adapter.ts'
 
 /** The first half of the version 3, and of the codes that ask for TLS or cancel a statement. */
 const GREETINGS = [3, 1234]
+/** Parse, Bind and Query. */
+const STARTS_STATEMENT = 'PBQ'
 
 export function bytesOf([isList, data, encoding]: Any[]): Buffer {
   const parts: Any[] = isList ? data : [{ chunk: data, encoding }]
@@ -64,12 +66,12 @@ export class DatabaseSockets {
   /** Puts a note for the proxy before the bytes, unless they continue a message. */
   annotated(socket: Socket, bytes: Buffer): Buffer {
     let at = this.#missing.get(socket) ?? 0
-    const startsStatement = at === 0 && 'PBQ'.includes(bytes.toString('latin1', 0, 1))
+    const startsStatement = at === 0 && STARTS_STATEMENT.includes(bytes.toString('latin1', 0, 1))
     if (isPostgresGreeting(bytes)) return bytes
     while (at < bytes.length)
       at += at + 5 > bytes.length ? Number.POSITIVE_INFINITY : 1 + bytes.readUInt32BE(at + 1)
     this.#missing.set(socket, at - bytes.length)
-    const note: Note | undefined = startsStatement ? this.#adapter.note() : undefined
+    const note: Note | undefined = startsStatement ? this.#adapter.note(socket) : undefined
     return note === undefined ? bytes : Buffer.concat([message(NOTE_MESSAGE, JSON.stringify(note)), bytes])
   }
 }

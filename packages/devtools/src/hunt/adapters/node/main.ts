@@ -11,7 +11,9 @@ import { type AdapterSettings, SETTINGS_VARIABLE, type StopCondition } from '../
 import { type Adapter, type Any, wrap } from './adapter.ts'
 
 const settingsJson = process.env[SETTINGS_VARIABLE]
-if (settingsJson !== undefined && isMainThread) {
+/** Vitest can run test files in threads. Other threads, such as module loaders, must not be paused. */
+const mayRunTests = isMainThread || /\/node_modules\/(tinypool|vitest)\//.test(process.argv[1] ?? '')
+if (settingsJson !== undefined && mayRunTests) {
   const settings: AdapterSettings = JSON.parse(settingsJson)
   const socket = connect(settings.socket)
   // Exit when the `holdfast` process exits, so that this process is not left running.

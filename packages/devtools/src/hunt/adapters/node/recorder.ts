@@ -1,10 +1,12 @@
 /** Reports each request and operation to the `holdfast` process. */
+
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { CallStart } from '../../model.ts'
 import { hooks, OPERATION } from '../../operation.ts'
 import { isAsset, requestOf } from '../../protocols/requests.ts'
 import type { AdapterEnd } from '../../record.ts'
 import { type Adapter, wrap } from './adapter.ts'
+import { watchHono } from './hono.ts'
 import { remoteDriverIn, watchNativeDrivers } from './other-drivers.ts'
 import { watchOutside } from './outside-services.ts'
 import { routeOf, watchExpress, watchFastify } from './routes.ts'
@@ -48,7 +50,7 @@ export function startRecorder(adapter: Adapter): void {
   }
   watchOutside(adapter, noteOutside, noteRemoteDriver)
   watchFastify()
-  watchServers(async (arrival) => {
+  const arrives = async (arrival: Arrival): Promise<void> => {
     const { request, server, isInjected } = arrival
     if (isInjected && current.getStore() !== undefined) return arrival.handle()
     if (isAsset(request)) return arrival.handle()
@@ -58,7 +60,9 @@ export function startRecorder(adapter: Adapter): void {
     })
     const id = await begin({ server: isInjected ? undefined : servers.indexOf(server) })
     handleWith(current, id, arrival)
-  })
+  }
+  watchServers(arrives)
+  watchHono(arrives, () => current.getStore() !== undefined)
   const keyOf = operationKeys()
   hooks[OPERATION] = async (name, run) => {
     if (current.getStore() !== undefined) return run()

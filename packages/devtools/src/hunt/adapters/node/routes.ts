@@ -27,6 +27,13 @@ export function watchExpress(request: Any): void {
   })
 }
 
+/** Asks Hono's router. Middleware is registered for the method ALL. */
+export function noteHonoRoute(incoming: object, app: Any, request: Request, env: unknown): void {
+  const [matches] = app.router.match(request.method, app.getPath(request, { env }))
+  const routes = matches.map((match: Any) => match[0]?.[1])
+  patterns.set(incoming, routes.find((route: Any) => route?.method !== 'ALL')?.path)
+}
+
 export function routeOf(incoming: object): string | undefined {
   return patterns.get(incoming)
 }

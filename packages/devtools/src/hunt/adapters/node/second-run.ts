@@ -12,7 +12,6 @@
  */
 
 import { AsyncLocalStorage } from 'node:async_hooks'
-import crypto from 'node:crypto'
 import { Socket as UdpSocket } from 'node:dgram'
 import { once } from 'node:events'
 import http from 'node:http'
@@ -21,14 +20,15 @@ import type { AddressInfo, Server } from 'node:net'
 import timers from 'node:timers'
 import promises from 'node:timers/promises'
 import { toPlainValue, withBody } from '../../../race/oracle/plain-value.ts'
-import { seeded } from '../../../race/scheduler/random.ts'
-import type { StopCondition } from '../../model.ts'
+import type { Lane, StopCondition } from '../../model.ts'
 import { hooks, OPERATION } from '../../operation.ts'
 import { fits } from '../../protocols/requests.ts'
 import { type Adapter, forever, wrap } from './adapter.ts'
 import { acceptControls } from './controls.ts'
+import { watchHono } from './hono.ts'
+import { currentLane, noteLanes } from './lanes.ts'
 import { watchOutside } from './outside-services.ts'
-import { handleWith, operationKeys, servers, watchServers } from './servers.ts'
+import { type Arrival, handleWith, operationKeys, servers, watchServers } from './servers.ts'
 
 /** How long to wait after a server starts to listen. The application may still be preparing its database. */
 const LISTENING_MS = 500
@@ -60,10 +60,11 @@ export function awaitEntry(adapter: Adapter, entry: StopCondition): void {
     response.once('close', () => (searching -= 1))
     context.run('search', () => server?.emit('request', request, response))
   })
-  handlers.run = async (key: string) => {
+  handlers.run = async ({ key, lane }: { key: string; lane: Lane }) => {
+    const run = () => context.run('search', withBody, operations.get(key) as () => unknown)
     searching += 1
     try {
-      return toPlainValue(await context.run('search', withBody, operations.get(key) as () => unknown))
+      return toPlainValue(await currentLane.run(lane, run))
     } finally {
       searching -= 1
     }
@@ -79,6 +80,7 @@ export function awaitEntry(adapter: Adapter, entry: StopCondition): void {
     const hasOperations = entry.operations.every((key) => operations.has(key))
     if (phase === 'running' && adapter.script() === entry.script && hasServer && hasOperations) {
       stop('serving')
+      if (operations.size > 0) noteLanes(adapter)
       void once(door.listen(0, '127.0.0.1'), 'listening').then(() =>
         channel.call('arrive', (door.address() as AddressInfo).port),
       )
@@ -91,22 +93,21 @@ export function awaitEntry(adapter: Adapter, entry: StopCondition): void {
     channel.notify('outside', target)
     return true
   })
-  watchServers(
-    (arrival) => {
-      // During a search, a handler may call a test's stub server in this process. Allow that request.
-      if (arrival.server === door || searching > 0) return arrival.handle()
-      if (arrival.isInjected && context.getStore() !== undefined) return arrival.handle()
-      if (phase === 'running' && fits(arrival.request, entry.request)) server = arrival.server
-      if (continues()) handleWith(context, 'call', arrival)
-    },
-    async () => {
-      const listening = servers[entry.server ?? -1]
-      if (listening === undefined || phase !== 'running') return
-      await delay(LISTENING_MS)
-      server ??= listening
-      continues()
-    },
-  )
+  const arrives = (arrival: Arrival) => {
+    // During a search, a handler may call a test's stub server in this process. Allow that request.
+    if (arrival.server === door || searching > 0) return arrival.handle()
+    if (arrival.isInjected && context.getStore() !== undefined) return arrival.handle()
+    if (phase === 'running' && fits(arrival.request, entry.request)) server = arrival.server
+    if (continues()) handleWith(context, 'call', arrival)
+  }
+  watchHono(arrives, () => context.getStore() !== undefined)
+  watchServers(arrives, async () => {
+    const listening = servers[entry.server ?? -1]
+    if (listening === undefined || phase !== 'running') return
+    await delay(LISTENING_MS)
+    server ??= listening
+    continues()
+  })
   const keyOf = operationKeys()
   hooks[OPERATION] = async (name, run) => {
     if (context.getStore() !== undefined) return run()
@@ -120,7 +121,6 @@ export function awaitEntry(adapter: Adapter, entry: StopCondition): void {
     return continues() ? context.run('call', run) : forever()
   }
   gateTimers(() => phase)
-  if (entry.operations.length > 0) seedIds(() => phase === 'running' && adapter.script() === entry.script)
   acceptControls(adapter)
 }
 
@@ -149,15 +149,5 @@ function gateTimers(phase: () => string): void {
     const fires = gate()
     return set(...args).then((value: unknown) => (fires() ? value : forever()))
   })
-  syncBuiltinESMExports()
-}
-
-/** An operation refers to the ids that its test has generated, so both copies must generate the same UUIDs. */
-function seedIds(isActive: () => boolean): void {
-  const random = seeded(1)
-  const next = (): string =>
-    'xxxxxxxx-xxxx-4xxx-8xxx-xxxxxxxxxxxx'.replace(/x/g, () => Math.floor(random() * 16).toString(16))
-  for (const holder of [crypto, crypto.webcrypto])
-    wrap(holder, 'randomUUID', (original, _, args) => (isActive() ? next() : original(...args)))
   syncBuiltinESMExports()
 }

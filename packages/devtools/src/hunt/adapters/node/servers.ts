@@ -11,7 +11,7 @@ export interface Arrival {
   readonly server: Server
   readonly request: IncomingMessage
   readonly response: ServerResponse
-  /** True for Fastify's `inject`, which runs in the context of its caller. */
+  /** True for Fastify's `inject` and Hono's `app.request`, which run in the context of their caller. */
   readonly isInjected?: boolean
   /** Passes the request to the application. */
   handle(): void

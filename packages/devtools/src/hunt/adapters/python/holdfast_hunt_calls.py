@@ -13,6 +13,8 @@ import socket
 import struct
 import sys
 import threading
+import time
+import types
 import urllib.parse
 
 from sitecustomize import SETTINGS, channel, wrap
@@ -29,7 +31,10 @@ counts, unit_tests, abandoned = collections.Counter(), [""], []
 
 @contextlib.contextmanager
 def call(method, url, headers, read_body=bytes):
-    """Surrounds a request or a job. The caller adds the status, and the route, headers and body if it knows them."""
+    """Surrounds a request or a job. The caller adds the status, and the route, headers and body if it knows them.
+
+    In a fork, the outcome may have the entry "moved": the request of another test, which the caller sends instead.
+    """
     outcome = {"status": 500, "headers": {}, "body": b""}
     if is_inside.get() or "run" in SETTINGS:
         yield outcome
@@ -40,7 +45,8 @@ def call(method, url, headers, read_body=bytes):
     try:
         if SETTINGS["role"] == "tests":
             yield from record(test, key, request_of(method, url, headers, read_body() if IS_SERVED else b""), outcome)
-        elif key in WANTED and leave_image(key):
+        elif key in WANTED and leave_image(key, request_of(method, url, headers, read_body())):
+            outcome["moved"] = SETTINGS["run"].get("request")
             yield from repeat(outcome)
         else:
             yield outcome
@@ -60,9 +66,13 @@ def request_of(method, url, headers, body):
     return {"method": method, "url": url, "headers": headers, "body": text, "encoding": encoding}
 
 
+def body_of(request):
+    return request["body"].encode() if request["encoding"] == "utf8" else base64.b64decode(request["body"])
+
+
 def record(test, key, request, outcome):
     memory = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)
-    forked = {"script": test, "image": key, "memoryBytes": memory, "reconnects": "django.db" in sys.modules}
+    forked = {"script": test, "image": key, "memoryBytes": memory}
     number = channel().call("begin", {"isTest": True, **({"script": ""} if IS_SERVED else forked)})
     try:
         yield outcome
@@ -73,15 +83,20 @@ def record(test, key, request, outcome):
 # Forks
 
 
-def leave_image(key):
+def leave_image(key, request):
     """Returns False in the test, and True in each fork of the image. The image itself never returns."""
     sockets = dict(database_sockets())
-    sessions = channel().call("image", {"key": key, "ports": list(sockets.values())})
+    commits = "sqlalchemy.orm.session" in sys.modules
+    sessions = channel().call("image", {"key": key, "request": request, "ports": list(sockets.values()), "commits": commits})
     waiters = [frame.f_locals.get("waiter") for frame in sys._current_frames().values()]
     loop = sys.modules["asyncio"]._get_running_loop() if "asyncio" in sys.modules else None
+    task = loop and sys.modules["asyncio"].current_task(loop)
     if os.fork():
         return False
     try:
+        shift_clock()
+        if commits:
+            leave_sqlalchemy_transaction()
         gc.freeze()  # A collection would copy the pages that the forks share.
         signal_children(signal.SIG_IGN)
         for descriptor in sockets:
@@ -96,7 +111,7 @@ def leave_image(key):
             reconnect(descriptor, session)
         leave_django_transaction()
         if loop is not None:
-            revive(loop)
+            revive(loop, task)
         watch_lost_threads(waiters)
         return True
     except BaseException:  # The hunt has ended. The rest of the test must not run again.
@@ -158,9 +173,66 @@ def leave_django_transaction():
                 one.connect()
 
 
-def revive(loop):
+def leave_sqlalchemy_transaction():
+    """Makes a session that has joined the transaction of its test behave like the new session of a request."""
+    from sqlalchemy import event, inspect
+    from sqlalchemy.orm.session import Session, _sessions
+
+    # Such a session only releases a savepoint, or sends nothing. For any other session, this COMMIT does nothing.
+    @event.listens_for(Session, "after_commit")
+    def commit(session):
+        if hasattr(session, "in_nested_transaction") and not session.in_nested_transaction():
+            for connection in {one[0] for one in session.get_transaction()._connections.values()}:
+                connection.dialect.do_commit(connection.connection)
+
+    # Objects that the test has loaded would hide the other call's writes, even in a serial order.
+    for session in list(_sessions.values()):
+        for instance in list(session.identity_map.values()):
+            state = inspect(instance)
+            if not state.modified:
+                session.expire(instance)
+                # A test may pass its user to an asynchronous view, which cannot load the id lazily.
+                for column, value in zip(state.mapper.primary_key, state.identity):
+                    state.dict[state.mapper.get_property_by_column(column).key] = value
+
+
+def patch_sqlalchemy_session(module):
+    """Records the read of `get`, even if the test has already loaded that object."""
+
+    def look_up(original, *args, **kwargs):
+        return None if is_inside.get() and sys._getframe(2).f_code.co_name == "_get_impl" else original(*args, **kwargs)
+
+    if SETTINGS["role"] == "tests" and hasattr(module.Session, "_identity_lookup"):
+        wrap(module.Session, "_identity_lookup", look_up)
+
+
+def shift_clock():
+    """Lets each run choose the time, so that a token of the test does not expire during the search."""
+    import ctypes
+    import datetime
+
+    real = time.time
+    machine = getattr(sys.modules.get("time_machine"), "escape_hatch", None)
+    if not isinstance(real, types.BuiltinFunctionType) or (machine and machine.is_travelling()):
+        return  # The test has set the clock itself.
+    wrap(time, "time", lambda now: now() + SETTINGS.get("run", {}).get("aheadMs", 0) / 1000)
+    wrap(time, "time_ns", lambda now: now() + int(SETTINGS.get("run", {}).get("aheadMs", 0) * 1e6))
+    for module in list(sys.modules.values()):
+        if type(module) is types.ModuleType and vars(module).get("time") is real:  # after "from time import time"
+            module.time = time.time
+    # The class is written in C, and has been imported everywhere, so it is changed in place.
+    (methods,) = gc.get_referents(vars(datetime.datetime))
+    methods["now"] = classmethod(lambda cls, tz=None: cls.fromtimestamp(time.time(), tz))
+    methods["utcnow"] = classmethod(lambda cls: cls.now(datetime.timezone.utc).replace(tzinfo=None))
+    ctypes.pythonapi.PyType_Modified(ctypes.py_object(datetime.datetime))
+
+
+def revive(loop, task):
     """Gives the event loop its own selector and worker threads. Its other tasks stay asleep."""
     sys.modules["asyncio"]._set_running_loop(loop)
+    # Since Python 3.14, a fork also forgets the current task, which timeouts and task groups need.
+    if task is not None and sys.modules["asyncio"].current_task(loop) is None:
+        sys.modules["asyncio"]._enter_task(loop, task)
     shared, loop._selector = loop._selector, type(loop._selector)()
     for key in shared.get_map().values():
         if key.fd != loop._ssock.fileno():
@@ -196,6 +268,25 @@ def wsgi_call(environ, read_body, **added):
     return call(environ["REQUEST_METHOD"], url, {**headers, **added}, read_body)
 
 
+def moved_environ(environ, request):
+    (path, _, query), body = request["url"].partition("?"), body_of(request)
+    moved = {name: value for name, value in environ.items() if name == "HTTP_HOST" or not name.startswith(("HTTP_", "CONTENT_"))}
+    for name, value in request["headers"].items():
+        moved["CONTENT_TYPE" if name == "content-type" else "HTTP_" + name.upper().replace("-", "_")] = value
+    moved["PATH_INFO"] = urllib.parse.unquote(path, "latin1")[len(environ.get("SCRIPT_NAME", "")) :]
+    moved.update(REQUEST_METHOD=request["method"], QUERY_STRING=query, CONTENT_LENGTH=str(len(body)))
+    return {**moved, "wsgi.input": io.BytesIO(body)}
+
+
+def moved_scope(scope, request):
+    path, _, query = request["url"].partition("?")
+    headers = {name: value for name, value in scope["headers"] if name == b"host"}
+    headers.update((name.encode("latin1"), value.encode("latin1")) for name, value in request["headers"].items())
+    headers[b"content-length"] = str(len(body_of(request))).encode()
+    target = {"path": urllib.parse.unquote(path), "raw_path": path.encode(), "query_string": query.encode("latin1")}
+    return {**scope, **target, "method": request["method"], "headers": list(headers.items())}
+
+
 def lowered(headers):
     return {name.lower(): value for name, value in headers}
 
@@ -217,6 +308,18 @@ def patch_django(base):
         csrf = {"cookie": cookie, header: token} if IS_SERVED and getattr(request, "_dont_enforce_csrf_checks", False) else {}
         return wsgi_call({**request.META, "PATH_INFO": request.path_info.encode().decode("latin1")}, lambda: request.body, **csrf)
 
+    def chosen(outcome, request):
+        moved = outcome.get("moved")
+        if moved is None:
+            return request
+        if hasattr(request, "scope"):
+            other = type(request)(moved_scope(request.scope, moved), io.BytesIO(body_of(moved)))
+        else:
+            other = type(request)(moved_environ(request.environ, moved))
+        # Test clients keep a forced login on the request.
+        vars(other).update({name: value for name, value in vars(request).items() if name.startswith(("_force_auth", "_dont_enforce"))})
+        return other
+
     def noted(outcome, request, response):
         route = getattr(request.resolver_match, "route", None)
         if route:
@@ -227,11 +330,11 @@ def patch_django(base):
 
     def respond(original, self, request):
         with django_call(request) as outcome:
-            return noted(outcome, request, original(self, request))
+            return noted(outcome, request, original(self, chosen(outcome, request)))
 
     async def respond_async(original, self, request):
         with django_call(request) as outcome:
-            return noted(outcome, request, await original(self, request))
+            return noted(outcome, request, await original(self, chosen(outcome, request)))
 
     wrap(base.BaseHandler, "get_response", respond)
     if hasattr(base.BaseHandler, "get_response_async"):
@@ -250,6 +353,8 @@ def patch_flask(app):
             return start_response(status, headers, *rest)
 
         with wsgi_call(environ, read_body) as outcome:
+            if outcome.get("moved"):
+                environ = moved_environ(environ, outcome["moved"])
             body = original(self, environ, start)
             if "run" not in SETTINGS:
                 return body
@@ -269,7 +374,7 @@ def patch_starlette(applications):
         if scope["type"] != "http":
             return await original(self, scope, receive, send)
         parts = []
-        while IS_SERVED and (not parts or parts[-1].get("more_body")):
+        while (IS_SERVED or WANTED) and not is_inside.get() and (not parts or parts[-1].get("more_body")):
             parts.append(await receive())
 
         async def receive_again():
@@ -285,6 +390,8 @@ def patch_starlette(applications):
 
         url = "?".join(filter(None, [urllib.parse.quote(scope["path"]), scope["query_string"].decode("latin1")]))
         with call(scope["method"], url, decoded(scope["headers"]), lambda: b"".join(one.get("body", b"") for one in parts)) as outcome:
+            if outcome.get("moved"):
+                scope, parts = moved_scope(scope, outcome["moved"]), [{"type": "http.request", "body": body_of(outcome["moved"])}]
             await original(self, scope, receive_again, note)
 
     applications.Starlette.__call__ = respond
@@ -320,13 +427,20 @@ def patch_unittest(unittest):
     wrap(unittest.BaseTestSuite, "addTest", add)
 
 
-def patch_pytest(main):
-    def collect(original, self, *args, **kwargs):
-        result = original(self, *args, **kwargs)
-        self.items[:] = [item for item in self.items if TESTS is None or item.nodeid in TESTS]
-        return result
+def patch_pytest(config):
+    class Selection:
+        @config.hookimpl(tryfirst=True)  # A worker of pytest-xdist reports its tests in this hook.
+        def pytest_collection_finish(self, session):
+            session.items[:] = [item for item in session.items if TESTS is None or item.nodeid in TESTS]
 
-    wrap(main.Session, "perform_collect", collect)
+    def parse(original, self, *args, **kwargs):
+        original(self, *args, **kwargs)
+        self.pluginmanager.register(Selection())
+        # Calls are recorded one at a time anyway. One worker remains, because fixtures may ask for its name.
+        if getattr(self.option, "numprocesses", None):
+            self.option.numprocesses = 1
+
+    wrap(config.Config, "parse", parse)
 
 
 PATCHES = {
@@ -335,5 +449,6 @@ PATCHES = {
     "starlette.applications": patch_starlette,
     "celery.app.task": patch_celery,
     "unittest": patch_unittest,
-    "_pytest.main": patch_pytest,
+    "_pytest.config": patch_pytest,
+    "sqlalchemy.orm.session": patch_sqlalchemy_session,
 }

@@ -130,6 +130,13 @@ def is_other_task():
     return has_loop and not sys.modules["holdfast_hunt_calls"].is_inside.get()
 
 
+def qualified_name(frame):
+    """Before Python 3.11, code does not know its class."""
+    name = frame.f_code.co_name
+    owners = [one.__qualname__ for one in type(frame.f_locals.get("self")).__mro__ if name in vars(one)]
+    return ".".join([*owners[:1], name])
+
+
 def located(sql):
     """Appends the call stack to a statement, as a comment. In a recording, this marks background work."""
     is_wanted = is_other_task() if SETTINGS["role"] == "tests" else SETTINGS["role"] == "copy" or "run" in SETTINGS
@@ -141,7 +148,8 @@ def located(sql):
         is_dependency = "-packages" + os.sep in file
         is_standard = file.startswith((STANDARD_LIBRARY, "<")) and not is_dependency
         if not is_standard and frame.f_globals.get("__name__", "").split(".")[0] not in PLUMBING:
-            frames.append({"file": os.path.abspath(file), "line": frame.f_lineno, "column": 1, "isOwn": not is_dependency})
+            name = getattr(frame.f_code, "co_qualname", None) or qualified_name(frame)
+            frames.append({"file": os.path.abspath(file), "line": frame.f_lineno, "column": 1, "isOwn": not is_dependency, "name": name})
     # The report compares the callers of a line, so the depth of a dependency must not cut them off.
     frames = [frame for at, frame in enumerate(frames) if at < MAX_FRAMES or frame["isOwn"]]
     return f"{sql}\n/*holdfast={base64.b64encode(json.dumps(frames).encode()).decode()}*/"
@@ -154,6 +162,25 @@ def patch_django_cursor(utils):
 def patch_sqlalchemy(default):
     for name in ("do_execute", "do_executemany", "do_execute_no_params"):
         wrap(default.DefaultDialect, name, lambda run, self, cursor, sql, *args, **kwargs: run(self, cursor, located(sql), *args, **kwargs))
+
+
+# Caches
+
+
+def watch_cache(class_name, *methods):
+    """Reports the atomic operations of a cache that tests use in place of a shared one. They may be locks."""
+
+    def claim(original, self, key, *args, **kwargs):
+        fills = sys._getframe(2).f_code.co_name == "get_or_set"
+        if not fills and ("run" in SETTINGS or SETTINGS["role"] == "copy"):
+            channel().call("claim", {"port": SETTINGS.get("run", {}).get("port"), "key": str(key), "cache": class_name})
+        return original(self, key, *args, **kwargs)
+
+    def patch(module):
+        for name in methods:
+            wrap(getattr(module, class_name), name, claim)
+
+    return patch
 
 
 # Outside services
@@ -211,6 +238,10 @@ PATCHES = {
     "asyncpg.connect_utils": patch_asyncpg,
     "django.db.backends.utils": patch_django_cursor,
     "sqlalchemy.engine.default": patch_sqlalchemy,
+    "django.core.cache.backends.locmem": watch_cache("LocMemCache", "add", "incr"),
+    "django.core.cache.backends.dummy": watch_cache("DummyCache", "add", "incr"),
+    "cachelib.simple": watch_cache("SimpleCache", "add", "inc", "dec"),
+    "flask_caching.backends.nullcache": watch_cache("NullCache", "add"),
 }
 
 

@@ -5,6 +5,10 @@
 require 'socket'
 
 module HoldfastHunt
+  # Gems that only pass statements on. Their lines do not tell a reader anything.
+  PLUMBING = %r{/(active_?(record|model|support|job)|action_?(pack|view)|railties|rack|pg|orm_adapter)[-/]}
+  MAX_GEM_FRAMES = 12
+
   @lock, @counts, @ports = Mutex.new, Hash.new(0), {}
 
   class << self
@@ -45,8 +49,15 @@ module HoldfastHunt
 
     def located(sql)
       return sql unless run && sql.is_a?(String) && defined?(Rails.root)
-      own = caller_locations.select { |one| one.absolute_path&.start_with?("#{Rails.root}/") && !one.path.include?('/gems/') }
-      frames = own.map { |one| { file: one.absolute_path, line: one.lineno, column: 1, isOwn: true } }
+      # The frames outside `outcome` belong to the test.
+      callers = caller_locations.take_while { |one| one.path != __FILE__ || one.base_label != 'outcome' }
+      frames = callers.filter_map do |one|
+        file = one.absolute_path.to_s
+        is_gem = file.match?(%r{/(gems|vendor_ruby)/})
+        next unless is_gem ? !file.match?(PLUMBING) : file.start_with?("#{Rails.root}/")
+        { file: file, line: one.lineno, column: 1, isOwn: !is_gem, name: one.base_label }
+      end
+      frames = frames.select.with_index { |one, at| at < MAX_GEM_FRAMES || one[:isOwn] }
       "#{sql}\n/*holdfast=#{[JSON.generate(frames)].pack('m0')}*/"
     end
 
@@ -63,7 +74,7 @@ module HoldfastHunt
         request = { method: method, url: url, headers: headers, body: '', encoding: 'utf8' }
         return record(key, request, env, &respond) if settings['role'] == 'tests'
         is_wanted = settings['entry']['operations'].include?(key)
-        leave_image(key, &respond) if is_wanted
+        leave_image(key, whole_request(request, env), env, &respond) if is_wanted
         yield
       ensure
         Thread.current[:holdfast_call] = nil
@@ -81,7 +92,7 @@ module HoldfastHunt
 
     def record(key, request, env)
       memory = File.read('/proc/self/status')[/VmRSS:\s*(\d+)/, 1].to_i * 1024 if File.exist?('/proc/self/status')
-      id = ask('begin', { script: test.to_s, isTest: true, image: key, memoryBytes: memory, reconnects: true })
+      id = ask('begin', { script: test.to_s, isTest: true, image: key, memoryBytes: memory })
       response = yield
     ensure
       ask('end', { id: id, request: request, route: route_of(request[:url], env), status: response ? response.first : status_of($!) })
@@ -97,19 +108,48 @@ module HoldfastHunt
       defined?(ActionDispatch) ? ActionDispatch::ExceptionWrapper.status_code_for_exception(error.class.name) : 500
     end
 
+    def whole_request(request, env)
+      body = env['rack.input']&.then { |input| input.read.tap { input.rewind } }.to_s.dup.force_encoding('UTF-8')
+      headers = env.select { |name, _| name.to_s.match?(/\A(HTTP_|CONTENT_TYPE)/) }.compact
+      request.merge(
+        url: [request[:url], env['QUERY_STRING']].join('?').chomp('?'),
+        headers: headers.to_h { |name, value| [name.delete_prefix('HTTP_').downcase.tr('_', '-'), value.to_s] },
+        **(body.valid_encoding? ? { body: body } : { body: [body].pack('m0'), encoding: 'base64' })
+      )
+    end
+
+    # Puts the request of another test in the place of this test's own.
+    def move(env, request)
+      # A controller test has chosen its action already.
+      raise ArgumentError, 'cannot move a request into a controller test' if env.key?('action_dispatch.request.path_parameters')
+      path, _, query = request['url'].partition('?')
+      body = request['encoding'] == 'utf8' ? request['body'].b : request['body'].unpack1('m')
+      env.delete_if { |name, _| name.to_s.match?(/\A(HTTP_|CONTENT_|RAW_POST_DATA|rack\.request\.)/) }
+      request['headers'].each { |name, value| env["#{'HTTP_' unless name == 'content-type'}#{name.upcase.tr('-', '_')}"] = value }
+      env.update('REQUEST_METHOD' => request['method'], 'PATH_INFO' => path, 'QUERY_STRING' => query, 'REQUEST_URI' => request['url'],
+                 'CONTENT_LENGTH' => body.bytesize.to_s, 'rack.input' => StringIO.new(body))
+    end
+
     # Rails drops its connections after a fork, and with them the transaction of the test.
-    def leave_image(key, &respond)
-      ask('image', { key: key, ports: [] })
+    def leave_image(key, request, env)
+      ask('image', { key: key, request: request, ports: [] })
       queues = ObjectSpace.each_object(Queue).select { |one| one.num_waiting > 0 }
       return if Process.fork
       begin
         ObjectSpace.each_object(TCPSocket) { |one| one.close rescue IOError }
+        # A test that travels in time has set the clock itself.
+        Time.singleton_class.prepend(Clock) if (Time.now.to_f - Process.clock_gettime(Process::CLOCK_REALTIME)).abs < 1 && Time.now != Time.now
+        Rails.cache.extend(Cache) if defined?(Rails.cache) && Rails.cache.class.name.match?(/(Memory|Null)Store/)
         queues.each { |one| one.extend(LostQueue) }
         while (@run = ask('next', key)) && (pid = Process.fork)
           Process.detach(pid)
         end
         ask('started', { id: run['id'], pid: Process.pid })
-        ask('finished', { id: run['id'], **outcome(&respond) })
+        result = outcome do
+          move(env, run['request']) if run['request']
+          yield
+        end
+        ask('finished', { id: run['id'], **result })
       ensure
         exit!(0) # The rest of the test must not run again.
       end
@@ -130,6 +170,24 @@ module HoldfastHunt
   module LostQueue
     %i[push << enq].each do |name|
       define_method(name) { |*| HoldfastHunt.ask('finished', { id: HoldfastHunt.run['id'], problem: 'hands work to another thread' }) }
+    end
+  end
+
+  # Lets each run choose the time, so that a token of the test does not expire during the search.
+  module Clock
+    def now(**) = super + (HoldfastHunt.run&.fetch('aheadMs') || 0) / 1000.0
+  end
+
+  # Reports the atomic operations of a cache that tests use in place of a shared one. They may be locks.
+  module Cache
+    %i[write increment decrement].each do |name|
+      define_method(name) do |key, *rest|
+        if name != :write || (rest[1].is_a?(Hash) && rest[1][:unless_exist])
+          HoldfastHunt.ask('claim', { port: HoldfastHunt.run['port'], key: key.to_s, cache: self.class.name })
+        end
+        super(key, *rest)
+      end
+      ruby2_keywords name
     end
   end
 

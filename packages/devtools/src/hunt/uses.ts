@@ -1,0 +1,132 @@
+/** Describes how a call uses tables and rows, and when the uses of two calls conflict. Pure. */
+import type { StepStatement } from '../race/scheduler/task.ts'
+import { type StepAccess, stepAccessesOf } from '../race/search/step-accesses.ts'
+import { changesColumnsOf, isBookkeeping, isWrite, mayTouchSameRow } from '../sql/accesses.ts'
+import { EMPTY_CATALOG } from '../sql/catalog.ts'
+import { keyText } from '../sql/conditions.ts'
+import { bareName, type DatabaseState, type TableState } from './database-state.ts'
+import { digest, type RecordedCall } from './model.ts'
+
+export type Row = Readonly<Record<string, string | null | undefined>>
+
+export interface Use extends StepAccess {
+  /** Equal for uses that have the same conflicts. */
+  readonly id: string
+  readonly writes: boolean
+  readonly inserts: boolean
+  /** False if the statement only joins this table, or only sets columns such as `updated_at`. */
+  readonly isMain: boolean
+  /** The rows that had the keys of this use before the call. Empty without keys. */
+  readonly rows: readonly Row[]
+  /** True if the use looks up one existing row, and not the children of some row. No insert changes its result. */
+  readonly isPinned: boolean
+}
+
+const FOREIGN_KEY = /(_id|Id)$/
+
+type Call = Pick<RecordedCall, 'statements' | 'state'>
+
+const usesByCall = new WeakMap<Call, Use[]>()
+
+export function usesOf(call: Call): Use[] {
+  const uses = usesByCall.get(call) ?? analyzed(call)
+  usesByCall.set(call, uses)
+  return [...uses]
+}
+
+function analyzed({ statements, state }: Call): Use[] {
+  return stepAccessesOf(statements, state?.catalog ?? EMPTY_CATALOG).map((access, index, all) => {
+    const { table, kind, columns, sets, locks, yields, keys, counts } = access
+    const rows = kind === 'insert' ? [] : rowsWith(keys, rowsOf(state, table))
+    const isPinned = rows.length === 1 && !counts && [...keys.keys()].some((one) => !FOREIGN_KEY.test(one))
+    return {
+      ...access,
+      id: digest([table, kind, columns, sets, locks, yields, isPinned, ...keys]),
+      writes: isWrite(access),
+      inserts: kind === 'insert',
+      isMain: all[index - 1]?.at !== access.at && !sets?.every(isBookkeeping),
+      rows,
+      isPinned,
+    }
+  })
+}
+
+export function conflicts(a: Use, b: Use): boolean {
+  if (!(a.writes || b.writes || a.locks) || !mayTouchSameRow(a, b)) return false
+  if (a.inserts && b.inserts) return a.yields || b.yields
+  if (addsOtherRow(a, b) || addsOtherRow(b, a)) return false
+  return (a.locks && b.locks) || (a.writes && changesColumnsOf(a, b)) || (b.writes && changesColumnsOf(b, a))
+}
+
+/** True if the server will choose the id of the new row, or if `onAnyRow` has removed the keys that would tell. */
+function addsOtherRow(insert: Use, { isPinned, keys }: Use): boolean {
+  return insert.inserts && isPinned && !insert.keys.has('id') && (keys.has('id') || keys.size === 0)
+}
+
+/**
+ * Returns the uses as if the caller could name any row. Uses of a row that the call has just inserted are omitted,
+ * because no other call knows that row yet.
+ */
+export function onAnyRow(uses: readonly Use[]): Use[] {
+  const isNew = ({ table, at, keys, rows, inserts }: Use): boolean =>
+    !inserts &&
+    keys.size > 0 &&
+    rows.length === 0 &&
+    uses.some((one) => one.inserts && one.table === table && one.at < at)
+  return uses.filter((use) => !isNew(use)).map((use) => ({ ...use, keys: new Map() }))
+}
+
+/** Returns the tables in which the statements of two calls, which have run on `state`, conflict on a row. */
+export function tablesMet(sent: readonly (readonly StepStatement[])[], state: DatabaseState): string[] {
+  const [own = [], other = []] = sent.map((statements) => usesOf({ statements, state }))
+  // One call may name its row by id, and the other by slug. A write may also move a row into the other's search.
+  const enters = (write: Use, { keys }: Use) => write.sets?.some((column) => keys.has(column)) === true
+  const sharesRow = (a: Use, b: Use): boolean =>
+    a.rows.length === 0 ||
+    b.rows.length === 0 ||
+    enters(a, b) ||
+    enters(b, a) ||
+    a.rows.some((row) => b.rows.includes(row))
+  return own.flatMap((a) =>
+    other.flatMap((b) => (conflicts(a, b) && sharesRow(a, b) ? [a.table, b.table] : [])),
+  )
+}
+
+const known = new WeakMap<TableState, Row[]>()
+const indexes = new WeakMap<readonly Row[], Map<string, Map<string | undefined, Row[]>>>()
+
+export function rowsOf(state: DatabaseState | undefined, name: string): readonly Row[] {
+  const [, table] =
+    Object.entries(state?.tables ?? {}).find(([one]) => one.includes(name) && bareName(one) === name) ?? []
+  if (table === undefined) return []
+  const columns = table.columns.map((column) => bareName(`.${column}`))
+  const rows =
+    known.get(table) ?? table.rows.map((row) => Object.fromEntries(columns.map((one, at) => [one, row[at]])))
+  known.set(table, rows)
+  return rows
+}
+
+function rowsWith(keys: ReadonlyMap<string, string>, rows: readonly Row[]): Row[] {
+  const [first, ...rest] = keys
+  const some = first && indexOf(rows, first[0]).get(comparable(first[1]))
+  return (some ?? []).filter((row) =>
+    rest.every(([column, key]) => comparable(row[column]) === comparable(key)),
+  )
+}
+
+function indexOf(rows: readonly Row[], column: string): ReadonlyMap<string | undefined, Row[]> {
+  const byColumn = indexes.get(rows) ?? new Map<string, Map<string | undefined, Row[]>>()
+  const index = byColumn.get(column) ?? new Map<string | undefined, Row[]>()
+  for (const row of byColumn.has(column) ? [] : rows) {
+    const key = comparable(row[column])
+    if (index.get(key)?.push(row) === undefined) index.set(key, [row])
+  }
+  indexes.set(rows, byColumn.set(column, index))
+  return index
+}
+
+/** Returns a key in one spelling. Some drivers send a UUID without its hyphens. */
+export function comparable(value: unknown): string | undefined {
+  const text = keyText(value)
+  return text?.length === 36 ? text.replaceAll('-', '') : text
+}

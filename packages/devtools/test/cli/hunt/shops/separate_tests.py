@@ -1,0 +1,84 @@
+"""Each test has its own row and token, and calls one route. FRAMEWORK chooses who serves it."""
+import datetime, json, os, secrets, time
+import psycopg2
+
+db = psycopg2.connect(os.environ["DATABASE_URL"])
+db.autocommit = True
+TEST_PID = os.getpid()
+
+
+def query(sql, *values):
+    with db.cursor() as cursor:
+        cursor.execute(sql, values)
+        return cursor.fetchone()
+
+
+def handle(action, key, token, body):
+    if action == "ping":
+        return 200 if query("update monitor set pings = pings + 1 where id = %s and token = %s returning 1", key, token) else 404
+    if action == "expiring" and max(time.time(), datetime.datetime.now().timestamp()) > body["until"]:
+        return 410
+    if action == "locked" and not cache.add(key, True):
+        return 409
+    row = query("select pings from monitor where id = %s and token = %s", key, token)
+    if row:
+        query("update monitor set name = %s, pings = %s where id = %s returning 1", body["name"], row[0] + (action != "rename"), key)
+    if action == "locked":
+        cache.delete(key)
+    if action == "expiring" and os.getpid() == TEST_PID and os.path.exists("recorded"):
+        time.sleep(30)  # The code expires between the image and its forks.
+    return 200 if row else 404
+
+
+if os.environ["FRAMEWORK"] == "django":
+    import django.conf, django.http, django.test, django.urls
+    from django.core.cache import cache
+
+    def view(request, action, key):
+        return django.http.JsonResponse({}, status=handle(action, key, request.headers["authorization"], json.loads(request.body)))
+
+    django.conf.settings.configure(ROOT_URLCONF=__name__, ALLOWED_HOSTS=["*"])
+    django.setup()
+    urlpatterns = [django.urls.path("<action>/<key>", view)]
+    post = lambda path, json, headers: django.test.Client().post(path, json, "application/json", headers=headers)
+elif os.environ["FRAMEWORK"] == "flask":
+    import flask, flask_caching
+
+    app = flask.Flask(__name__)
+    cache, post = flask_caching.Cache(app, config={"CACHE_TYPE": "SimpleCache"}), app.test_client().post
+
+    @app.post("/<action>/<key>")
+    def view(action, key):
+        return {}, handle(action, key, flask.request.headers["authorization"], flask.request.json)
+else:
+    import asyncio, fastapi.testclient
+
+    app = fastapi.FastAPI()
+    post = fastapi.testclient.TestClient(app).post
+
+    @app.post("/{action}/{key}")
+    async def view(action, key, request: fastapi.Request):
+        body = await asyncio.wait_for(request.json(), 60)  # This needs the current task.
+        return fastapi.Response(status_code=handle(action, key, request.headers["authorization"], body))
+
+
+def send(action, **body):
+    key, token = query("insert into monitor (token) values (%s) returning id, token", secrets.token_hex())
+    assert post(f"/{action}/{key}", json=body, headers={"authorization": token}).status_code == 200
+
+
+def test_ping():
+    send("ping")
+
+
+def test_rename():
+    send("rename", name="new")
+
+
+def test_locked():
+    send("locked", name="new")
+
+
+def test_expiring():
+    send("expiring", name="new", until=time.time() + 30)
+    open("recorded", "w").close()
