@@ -18,6 +18,7 @@ const BENCHES: Readonly<Record<string, () => Promise<{ bench: Bench }>>> = {
   thrift: () => import('./thrift/bench.ts'),
   race: () => import('./race/bench.ts'),
   hunt: () => import('./hunt/bench.ts'),
+  'hunt-recall': () => import('./hunt-recall/bench.ts'),
   studio: () => import('./studio/bench.ts'),
   ids: () => import('./ids/bench.ts'),
   'id-index': () => import('./id-index/bench.ts'),
