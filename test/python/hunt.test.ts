@@ -67,7 +67,7 @@ it('forks a test of FastAPI, with its event loop and the prepared statements of 
   expect(repaired.code, repaired.all).toBe(0)
 })
 
-it('runs the tests once for each batch of images, and tries remedies on forks', async () => {
+it('runs the tests again for each batch of images, and tries remedies on forks', async () => {
   const { run, folder } = await shop()
   // A process of this size leaves room for one image at a time.
   writeFileSync(
@@ -76,7 +76,8 @@ it('runs the tests once for each batch of images, and tries remedies on forks', 
   )
   const pytest = ['python', '-m', 'pytest', 'flask_forks.py', '-k', 'not thread']
   const { out, err, all } = await run(['hunt', '--json', '--', ...pytest], env)
-  expect(err.match(/to fork at 1 call/g), all).toHaveLength(3)
+  // Three runs for the brief searches. The last also serves a full search, and the others need two more.
+  expect(err.match(/to fork at 1 call/g), all).toHaveLength(5)
   const remedy = expect.stringContaining('FOR UPDATE in the transaction that writes')
   expect(JSON.parse(out).races, all).toMatchObject([{ remedy }, { remedy }, { remedy }])
 })

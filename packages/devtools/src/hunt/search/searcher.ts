@@ -87,7 +87,11 @@ interface Application {
  * - `recorded clock` sets the clock back to the time of the recording, so that expired tokens are valid.
  */
 const SETTINGS = ['no cache', 'advancing clock', 'warm cache', 'new login', 'recorded clock'] as const
-type Setting = (typeof SETTINGS)[number]
+/** `looping clock` returns to the time of the image again and again, for tokens that last less than a search. */
+const FORK_SETTINGS = ['recorded clock', 'looping clock', 'warm cache'] as const
+type Setting = (typeof SETTINGS | typeof FORK_SETTINGS)[number]
+/** Longer than a second, so that serial runs still show which values depend on the time. */
+const LOOP_MS = 2_000
 
 /** The runs of a brief search, of which four are serial. */
 export const BRIEF_RUNS = 10
@@ -137,12 +141,15 @@ export class Searcher {
       if (setting === 'new login' && search.scenario.actions.every(({ login }) => login === undefined))
         continue
       let isFinal = false
+      const unstable = new Set(this.#unstableOf(search.scenario))
       const verdict = await this.#attemptTwice(search, setting, endMs, used).catch((error): SearchAttempt => {
         isFinal = !isHoldfastError(error, 'RACE_SCHEDULE_DIVERGED')
         return unknown(messageOf(error))
       })
       if (blocked.size > 0) return blockedCall(blocked)
       if (verdict.kind === 'searched') this.#setting = setting
+      // A token that expires between two runs makes every write look like chance.
+      else this.#unstable.set(pairKeyOf(search.scenario), unstable)
       if (verdict.kind === 'apart' && verdict.isUnauthorized) apart = verdict
       else if (verdict.kind !== 'unknown' || isFinal) return verdict
       else if (realNow() > endMs) return Object.values(verdicts)[0] ?? verdict
@@ -223,7 +230,7 @@ export class Searcher {
 
   /** Each fork starts from the same memory as its test, so only the clock can make a difference. */
   #settingsFor({ actions: [{ image }] }: HuntScenario | CrashScenario): Iterable<Setting> {
-    return image === undefined ? new Set([this.#setting, ...SETTINGS]) : ['recorded clock', 'warm cache']
+    return image === undefined ? new Set([this.#setting, ...SETTINGS]) : FORK_SETTINGS
   }
 
   /** If equal runs had different outcomes, searches again without the places that vary by chance. */
@@ -247,8 +254,8 @@ export class Searcher {
     return places.length === 0 ? first : this.#attempt(search, setting, endMs, used)
   }
 
-  #unstableOf({ actions }: HuntScenario): Set<string> {
-    const key = digest(actions.map(({ name }) => name))
+  #unstableOf(scenario: HuntScenario): Set<string> {
+    const key = pairKeyOf(scenario)
     const places = this.#unstable.get(key) ?? new Set()
     this.#unstable.set(key, places)
     return places
@@ -395,6 +402,7 @@ export class Searcher {
       isMoved ? [] : (this.#application.servers[0].timeOf?.(image) ?? []),
     )
     const atMs = times.length === 0 ? scenario.atMs : Math.max(...times)
+    if (setting === 'looping clock') return () => -Math.floor((wallClock() - atMs) / LOOP_MS) * LOOP_MS
     const fixedMs = setting === 'recorded clock' ? atMs - wallClock() : 0
     return () => {
       if (setting === 'advancing clock') this.#aheadMs += CACHE_MS
@@ -475,6 +483,10 @@ function proposalsFor(...given: Parameters<typeof propose>): Proposal[] {
 }
 
 type SearchAttempt = Extract<PairVerdict, { kind: 'searched' }> | Declined
+
+function pairKeyOf({ actions }: HuntScenario): string {
+  return digest(actions.map(({ name }) => name))
+}
 
 function ignoredRemarks(places: readonly string[]): string[] {
   const names = [...new Set(places)].map((place) => place.replace(/^public\./, ''))
