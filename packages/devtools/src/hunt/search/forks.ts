@@ -41,8 +41,6 @@ interface ImageStart {
   readonly request: HttpRequest
   /** The local ports of its connections to the proxy. */
   readonly ports: readonly number[]
-  /** True if the adapter itself makes the application's transactions commit. */
-  readonly commits?: boolean
 }
 
 interface Image extends ImageStart {
@@ -254,8 +252,9 @@ export class ForkedTests {
 }
 
 /** A call that releases a savepoint but never commits runs inside a transaction of its test. */
-function markHeldSessions({ statements, sessions, commits }: Image): void {
-  const sends = (kind: 'release' | 'commit'): boolean => statements.some((one) => hasKind(one, kind))
-  for (const session of sessions)
-    if (session) session.isHeldByTest = !commits && sends('release') && !sends('commit')
+function markHeldSessions({ statements, sessions }: Image): void {
+  // The adapter commits the sessions of SQLAlchemy itself, whose savepoints may be the application's own.
+  const releases = statements.some((one) => hasKind(one, 'release') && !one.text.includes('sa_savepoint_'))
+  const commits = statements.some((one) => hasKind(one, 'commit'))
+  for (const session of sessions) if (session) session.isHeldByTest = releases && !commits
 }

@@ -86,8 +86,7 @@ def record(test, key, request, outcome):
 def leave_image(key, request):
     """Returns False in the test, and True in each fork of the image. The image itself never returns."""
     sockets = dict(database_sockets())
-    commits = "sqlalchemy.orm.session" in sys.modules
-    sessions = channel().call("image", {"key": key, "request": request, "ports": list(sockets.values()), "commits": commits})
+    sessions = channel().call("image", {"key": key, "request": request, "ports": list(sockets.values())})
     waiters = [frame.f_locals.get("waiter") for frame in sys._current_frames().values()]
     loop = sys.modules["asyncio"]._get_running_loop() if "asyncio" in sys.modules else None
     task = loop and sys.modules["asyncio"].current_task(loop)
@@ -95,7 +94,7 @@ def leave_image(key, request):
         return False
     try:
         shift_clock()
-        if commits:
+        if "sqlalchemy.orm.session" in sys.modules:
             leave_sqlalchemy_transaction()
         gc.freeze()  # A collection would copy the pages that the forks share.
         signal_children(signal.SIG_IGN)
