@@ -88,7 +88,7 @@ function wrongDataOf(finding: RaceFinding): string[] {
   const raced = all.filter((table) => steps.at(-1)?.writes.includes(table))
   const tables = raced.length > 0 ? raced : all
   if (columns.length > 0) return sorted([...columns, ...tables])
-  const [read] = steps.slice(0, 1).flatMap((step) => accessesOf(step, EMPTY_CATALOG))
+  const [read] = lastCheckOf(finding).flatMap((step) => accessesOf(step, EMPTY_CATALOG))
   const fails = difference.changes.some(
     (change) =>
       change.kind === 'result' &&
@@ -100,6 +100,18 @@ function wrongDataOf(finding: RaceFinding): string[] {
     `${read?.table}(${sorted(read?.keys.keys() ?? [])})`,
     ...(fails ? ['failure'] : []),
   ])
+}
+
+/** Of several stale reads of one table, the diagnosis may blame any. The last before the write is always the same. */
+function lastCheckOf(finding: RaceFinding): ReportedStep[] {
+  const racing = racingSteps(finding)
+  const [blamed, write] = [racing[0], racing.at(-1)]
+  if (blamed === undefined || write === undefined) return []
+  const last = finding.steps.findLast(
+    ({ task, number, reads }) =>
+      task === blamed.task && number < write.number && reads.length > 0 && reads[0] === blamed.reads[0],
+  )
+  return [last ?? blamed]
 }
 
 function onlyAddsOrRemoves(step: ReportedStep): boolean {
