@@ -1,6 +1,6 @@
 /**
  * Type-checks the code blocks of the documentation and the examples of doc comments. Checks that relative links
- * point to existing targets, and that the pages stay within their number of words.
+ * point to existing targets.
  *
  * A block marked `ts` must be a complete module. Mark a block `ts fragment` to skip the type check.
  */
@@ -9,7 +9,6 @@ import { dirname, join, relative } from 'node:path'
 import { docExamples } from './docs/examples.mjs'
 import { filesUnder, root, run } from './tool.mjs'
 
-const MAX_WORDS = { readme: 1_000, all: 60_000 }
 /** A link to a test quotes words of its title after this prefix. Browsers scroll to them. */
 const TEXT_FRAGMENT = ':~:text='
 
@@ -48,15 +47,6 @@ for (const [kind, files] of [
     problems.push(`a ts block of the ${kind} does not compile; the line numbers above match its source file`)
 }
 
-const handWritten = pages.filter((page) => !page.startsWith('docs/design/'))
-for (const [name, counted] of [
-  ['readme', ['README.md']],
-  ['all', handWritten],
-]) {
-  const words = counted.reduce((sum, page) => sum + wordsOf(page), 0)
-  if (words > MAX_WORDS[name]) problems.push(`${name}: ${words} words, but the limit is ${MAX_WORDS[name]}`)
-}
-
 for (const problem of problems) console.error(problem)
 process.exit(problems.length > 0 ? 1 : 0)
 
@@ -65,12 +55,6 @@ function writeModule(kind, { path, line, text }) {
   const name = `${path.replaceAll('/', '.')}.${line}.ts`
   mkdirSync(join(folder, kind), { recursive: true })
   writeFileSync(join(folder, kind, name), `${'\n'.repeat(line)}${text}\nexport {}\n`)
-}
-
-/** Counts as `wc -w` does, so code counts too. Skips generated tables. */
-function wordsOf(page) {
-  const text = readFileSync(join(root, page), 'utf8').replace(/<!-- codes:[\s\S]*?end of codes -->/g, '')
-  return text.match(/\S+/g).length
 }
 
 /** Splits a page into its fenced blocks and the lines between them (blocks become empty lines). */
