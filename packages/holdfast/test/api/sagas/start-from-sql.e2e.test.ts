@@ -110,3 +110,27 @@ it('refuses impossible options at once, and shows an unknown name in status', as
   expect((await cli(['status', '--store', url])).out).toContain('1 requested start of "mial"')
   await until(async () => (await cli(['status', '--store', url, '--max-lag', '1ms'])).code === 1)
 })
+
+it('an erasure names a start that still waits for a worker', async () => {
+  const { url, start } = await open()
+  const id = await start(`'mail', '{"to": "ada"}'`)
+  expect(await cli(['erase', '--saga-id', id, '--store', url])).toMatchObject({
+    code: 1,
+    out: expect.stringContaining(`kept saga ${id}`),
+  })
+  expect((await cli(['erase', '--saga-key', 'ada', '--store', url])).out).toContain(
+    'mail: requested starts have no key yet',
+  )
+})
+
+it('an erasure by key names the sagas whose start was refused, until they are erased', async () => {
+  const { hf, url, start } = await open()
+  const schema = z.object({ to: z.string(), text: z.string() })
+  const mail = hf.saga('mail', async () => {}, { schema, key: ({ to }) => to })
+  const id = await start(`'mail', '{"to": "ada"}'`)
+  await hf.worker([mail]).drain()
+  const erase = async (...args: string[]) => (await cli(['erase', ...args, '--store', url])).out
+  expect(await erase('--saga-key', 'ada')).toContain('mail: refused starts have no key')
+  expect(await erase('--saga-id', id)).toContain(`erased saga ${id}`)
+  expect(await erase('--saga-key', 'ada')).not.toContain('refused')
+})

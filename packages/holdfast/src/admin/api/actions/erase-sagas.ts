@@ -3,6 +3,7 @@ import { ERASED_RESULT } from '../../../primitives/idempotency/record-key.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Transaction } from '../../../store/store.ts'
 import { COMPENSATED_MARK } from '../../../workflows/participant/result-encoding.ts'
+import { REFUSED_START_PREFIX } from '../../../workflows/saga/journal/refused-start.ts'
 import { ERASED_REASON, parseIdentity, sagaIdentity } from '../../../workflows/saga/journal/rows.ts'
 import { endOfChild } from '../../../workflows/saga/journal/signals.ts'
 import { MESSAGE_HEADERS } from '../../../workflows/saga/message-step.ts'
@@ -24,10 +25,11 @@ const ABSENT = 'absent'
 const IDS_PER_SEARCH = 200
 
 export async function selectSagas(tx: Transaction, { sagaId, sagaKey }: EraseFilter): Promise<Selected> {
+  // A request can become a saga at any time, so read the requests first.
+  const refused = sagaId === undefined ? [] : await refuseRequested(tx, sagaId)
+  const warnings = sagaKey === undefined ? [] : await describeKeyless(tx)
   const family = await findFamily(tx, sagaId, sagaKey)
   const items: Item[] = []
-  const refused: ItemResult[] = []
-  const warnings: string[] = []
   const absent = sagaId === undefined || family.has(sagaId) ? [] : [sagaId]
   const messages = await messagesOf(tx, [...family.keys(), ...absent])
   const waiting = withUnfinished(messages)
@@ -51,6 +53,38 @@ export async function selectSagas(tx: Transaction, { sagaId, sagaKey }: EraseFil
   }
   warnings.push(...(await describeUnreached(tx, sagaKey, [...family.values()])))
   return { items, note: null, refused: [...refused, ...refusalsOf(messages)], warnings }
+}
+
+/** A start from SQL or Python is unfinished work, although its saga has no row yet. */
+async function refuseRequested(tx: Transaction, id: string): Promise<ItemResult[]> {
+  const requests = await tx.query(
+    sql`select 1 from ${tx.store.table('saga_request')} where coalesce(id, request_id) = ${id} limit 1`,
+  )
+  return requests.map(() => ({
+    id: ITEM_PREFIX + id,
+    outcome: 'skipped',
+    reason: 'waits for a worker to start it',
+  }))
+}
+
+/** Names the inputs that no key finds. A definition computes the key, and only from input that it has accepted. */
+async function describeKeyless(tx: Transaction): Promise<string[]> {
+  const { table } = tx.store
+  const requested = await tx.query<{ name: string }>(
+    sql`select distinct name from ${table('saga_request')} order by name`,
+  )
+  const refused = await tx.query<{ name: string }>(
+    sql`select distinct name from ${table('saga')} where input like ${`${REFUSED_START_PREFIX}%`} order by name`,
+  )
+  return [
+    ...requested.map(
+      ({ name }) => `${name}: requested starts have no key yet; erase again after a worker has run them`,
+    ),
+    ...refused.map(
+      ({ name }) =>
+        `${name}: refused starts have no key; find them among the failed sagas, and pass each id as --saga-id`,
+    ),
+  ]
 }
 
 /** Returns the sagas that must keep their data. The handler of a compensation needs the result of its step. */

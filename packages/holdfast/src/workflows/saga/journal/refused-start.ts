@@ -10,12 +10,12 @@ export interface RefusedStart {
 }
 
 /** The codec escapes this key in the application's objects, so no real input begins like this. */
-const START = '{"$holdfast":"refused start","value":'
+export const REFUSED_START_PREFIX = '{"$holdfast":"refused start","value":'
 
 export function encodeRefusedStart(refused: RefusedStart): string {
-  return `${START}${JSON.stringify(refused)}}`
+  return `${REFUSED_START_PREFIX}${JSON.stringify(refused)}}`
 }
 
 export function readRefusedStart(input: string | null): RefusedStart | undefined {
-  return input?.startsWith(START) ? JSON.parse(input).value : undefined
+  return input?.startsWith(REFUSED_START_PREFIX) ? JSON.parse(input).value : undefined
 }
