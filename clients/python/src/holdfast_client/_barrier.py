@@ -229,5 +229,10 @@ def _key_of(call: StepCall, phase: str) -> str:
     return call.step + "/" + phase
 
 
+_PHASE_NOUNS = {"compensate": "compensation", "confirm": "confirmation", "cancel": "cancellation"}
+
+
 def _name_of(call: StepCall) -> str:
-    return f'{call.phase} of step "{call.step}" of saga "{call.saga}"'
+    step = f'step "{call.step}" of saga "{call.saga}"'
+    noun = _PHASE_NOUNS.get(call.phase)
+    return step if noun is None else f"the {noun} of {step}"
