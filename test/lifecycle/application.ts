@@ -18,7 +18,7 @@ import pg from 'pg'
 import * as v from 'valibot'
 import type { Node, Step } from '../../packages/holdfast/test/workflows/saga/program.ts'
 import type { Call } from './other-services.ts'
-import { type Application, DAY_MS, type Order, type ServiceName, type Version } from './plan.ts'
+import { type Application, DAY_MS, type Order, type ServiceName, sellersOf, type Version } from './plan.ts'
 
 export interface Deployment {
   readonly application: Application
@@ -137,7 +137,13 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
     ({ key, caller, signal }: { key: string; caller: string; signal: AbortSignal }) =>
       call({ subject: id, step, fails, isHeavy, effect: { phase, key, caller } }, signal)
 
-  function runStep(s: Context, order: Order, { kind, name, fails, compensates }: Step): Promise<unknown> {
+  /** The ledger knows the effect as `name`. The saga knows the call as `callName`, which can repeat. */
+  function runStep(
+    s: Context,
+    order: Order,
+    { kind, name, fails, compensates }: Step,
+    callName = name,
+  ): Promise<unknown> {
     const { id, isHeavy } = order
     const ticket = { subject: id, step: name, fails }
     const limits = { retry, timeoutMs: DAY_MS }
@@ -146,18 +152,18 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
     const undo = <T>(compensate: T) => (isReversible ? { compensate, compensateRetry: patient } : {})
     switch (kind) {
       case 'local':
-        return s.step(name, external(order, name, 'do', fails), {
+        return s.step(callName, external(order, name, 'do', fails), {
           ...limits,
           ...undo(external(order, name, 'compensate')),
         })
       case 'own':
         return s.transaction(
-          name,
+          callName,
           (tx, { signal }) => note(tx, id, name).then(() => call({ ...ticket, isHeavy }, signal)),
           { ...limits, ...undo((tx: Tx) => note(tx, id, name, 'compensate')) },
         )
       case 'other':
-        return s.http(name, {
+        return s.http(callName, {
           url: `${otherServicesUrl}/participant`,
           input: ticket,
           ...limits,
@@ -165,7 +171,7 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
         })
       // In this application, a step that involves two services is a command with a reply.
       case 'both':
-        return s.message(name, tickets, 'create', ticket, {
+        return s.message(callName, tickets, 'create', ticket, {
           reply: { on: replies },
           ...(isReversible && { compensate: { type: 'withdraw', data: ticket } as const }),
         })
@@ -218,10 +224,27 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
     }
   }
 
+  async function payOut(s: Context, order: Order, pay: Step): Promise<void> {
+    const reserve = external(order, 'reserve', 'do')
+    const sellers = await s.step(
+      'reserve',
+      (context) => reserve(context).then(() => sellersOf(context.key)),
+      {
+        retry,
+        timeoutMs: DAY_MS,
+        compensate: external(order, 'reserve', 'compensate'),
+        compensateRetry: patient,
+      },
+    )
+    // A skipped reservation has no result.
+    for (const seller of sellers ?? []) await runStep(s, order, { ...pay, name: `pay ${seller}` }, 'pay')
+  }
+
   async function runProgram(first: Context, input: Order): Promise<void> {
     const order = { ...input }
     const errors: unknown[] = []
     let s = first
+    if (order.payout !== undefined) await payOut(s, order, order.payout)
     for (const node of order.program.nodes) {
       try {
         const result = await runNode(s, order, node)
@@ -293,10 +316,10 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
   /** Serves a customer's request. `beforeCommit` runs only if the request is not a repetition. */
   const place = (order: Order, beforeCommit?: (tx: Tx) => unknown) =>
     hf.once({ key: order.id, scope: order.customer }, async (tx) => {
-      const { id, customer, isPoison, delayMs } = order
+      const { id, customer, isPoison, delayMs, timeoutMs } = order
       await note(tx, id, 'request')
       await orders.publish(tx, 'placed', { id, customer, isPoison }, { id, delayMs })
-      await sagas[order.saga].start(tx, order, { id })
+      await sagas[order.saga].start(tx, order, { id, ...(timeoutMs && { timeoutMs }) })
       await beforeCommit?.(tx)
       return id
     })

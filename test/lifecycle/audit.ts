@@ -27,7 +27,7 @@ type Finding = [invariant: Violation['invariant'], found: string]
 
 const CONSUMERS = ['billing', 'mail', 'archive', 'crm']
 /** After these actions, the operator answers for missing and remaining effects. */
-const OVERRIDES = ['sagas.fork', 'sagas.skip', 'sagas.compensate']
+const OVERRIDES = ['sagas.abandon', 'sagas.skip', 'sagas.compensate']
 
 export function audit(outcome: Outcome): Violation[] {
   const about = (subject: string, findings: Finding[]) =>
@@ -41,7 +41,9 @@ export function audit(outcome: Outcome): Violation[] {
       const own = only(id)
       return about(
         id,
-        [duplicates, delivery, sagaEnd, sagaEffects, retries].flatMap((check) => [...check(record, own)]),
+        [duplicates, delivery, sagaEnd, sagaEffects, payouts, cancellations, retries].flatMap((check) => [
+          ...check(record, own),
+        ]),
       )
     }),
     ...['mailing', 'sweep'].flatMap((name) => about(name, [...ticks(name, only(name))])),
@@ -49,12 +51,12 @@ export function audit(outcome: Outcome): Violation[] {
   ]
 }
 
-/** The effects of a step must alternate with their compensations. */
+/** The effects of a step must alternate with their compensations. Each accepted repeat allows one more. */
 function* duplicates(record: OrderRecord, { effects }: Outcome): Generator<Finding> {
   for (const step of new Set(effects.map((effect) => effect.step))) {
-    if (had(record, 'sagas.fork') && step !== 'request' && !CONSUMERS.includes(step)) continue
     const phases = effects.flatMap((effect) => (effect.step === step ? `${effect.phase} ` : [])).join('')
-    if (!/^(do compensate )*(do (confirm )?)?$/.test(phases))
+    const runs = 1 + record.acceptedRepeats.filter((accepted) => accepted === step).length
+    if (!new RegExp(`^((do compensate )*(do (confirm )?)?){1,${runs}}$`).test(phases))
       yield ['no effect happens twice', `the effects of "${step}" are: ${phases}`]
   }
 }
@@ -83,20 +85,31 @@ function failures({ answers }: Ledger, { order }: OrderRecord, step: string): nu
 }
 
 /** True if a call in one of the nodes was refused, or has used up its attempts. */
-function hasFailure(ledger: Ledger, record: OrderRecord, nodes: readonly Node[]): boolean {
+function hasFailure(
+  ledger: Ledger,
+  record: OrderRecord,
+  nodes: readonly Node[],
+  others: string[] = [],
+): boolean {
   return nodes
     .flatMap((node) => [node, ...stepsOf(node)])
-    .map(({ name }) => failures(ledger, record, name).filter((status) => status !== 503))
+    .map(({ name }) => name)
+    .concat(others)
+    .map((name) => failures(ledger, record, name).filter((status) => status !== 503))
     .some((statuses) => statuses.length >= MAX_ATTEMPTS || statuses.some((status) => status < 500))
 }
 
 function* sagaEnd(record: OrderRecord, { ledger }: Outcome): Generator<Finding> {
   const { state, why } = record.seen
   const { nodes, throws } = record.order.program
-  const hasFailedCall = hasFailure(ledger, record, nodes)
+  const hasFailedCall = hasFailure(ledger, record, nodes, ['reserve', 'pay ada', 'pay bob', 'pay cy'])
   const mayGiveUp: Record<string, boolean> = {
-    failed: throws || hasFailedCall || had(record, 'sagas.compensate'),
-    cancelled: had(record, 'sagas.cancel', 'sagas.compensate'),
+    failed:
+      throws ||
+      hasFailedCall ||
+      had(record, 'sagas.compensate') ||
+      (record.order.timeoutMs !== undefined && /timeoutMs/.test(why)),
+    cancelled: had(record, 'sagas.cancel', 'sagas.compensate', 'sagas.abandon'),
     stuck:
       (hasFailedCall && nodes.some(({ kind }) => kind === 'pivot')) ||
       (/died|crash/.test(why) && ledger.crashes.filter((atMs) => atMs > record.sentAtMs).length >= 6),
@@ -115,7 +128,9 @@ function* sagaEffects(record: OrderRecord, { effects }: Outcome): Generator<Find
   const hasEffect = (step: string) => lastPhase(step) !== 'compensate'
   for (const node of program.nodes) {
     const steps = stepsOf(node).filter((step) => compensates && step.compensates)
-    const names = (steps.length > 0 || node.kind === 'tcc' ? [node, ...steps] : []).map(({ name }) => name)
+    const names = (steps.length > 0 || node.kind === 'tcc' ? [node, ...steps] : [])
+      .map(({ name }) => name)
+      .filter((name) => !record.acceptedRepeats.includes(name))
     if (
       state === 'completed' &&
       !(node.kind === 'tcc' ? lastPhase(node.name) === 'confirm' : isDone(node, hasEffect))
@@ -127,6 +142,25 @@ function* sagaEffects(record: OrderRecord, { effects }: Outcome): Generator<Find
         `its saga is ${state}, but "${names.find(hasEffect)}" was not compensated`,
       ]
   }
+}
+
+/** A completed saga has paid each seller that its last reservation has found. */
+function* payouts(record: OrderRecord, { ledger, effects }: Outcome): Generator<Finding> {
+  if (effects.filter(({ step, phase }) => step === 'reserve' && phase === 'do').length > 1)
+    ledger.situations.add('a reservation runs again')
+  if (record.seen.state !== 'completed' || had(record, ...OVERRIDES)) return
+  for (const seller of ledger.sellersOf(record.order.id))
+    if (effects.findLast(({ step }) => step === `pay ${seller}`)?.phase !== 'do')
+      yield ['accepted work takes effect', `its saga has completed without paying ${seller}`]
+}
+
+/** After an accepted cancellation, a saga completes only if an operator lets it go back to a step. */
+function* cancellations({ actions, seen }: OrderRecord): Generator<Finding> {
+  const last = actions.findLast(
+    ({ action, step }) => action === 'sagas.cancel' || (action === 'sagas.retry' && step),
+  )
+  if (last?.action === 'sagas.cancel' && seen.state === 'completed')
+    yield ['an accepted action takes effect', 'its saga has completed after a cancellation']
 }
 
 function isDone(node: Node, hasEffect: (step: string) => boolean): boolean {
@@ -142,6 +176,8 @@ function* retries(record: OrderRecord, { ledger }: Outcome): Generator<Finding> 
   const retry = actions.findLast(({ action }) => action === 'sagas.retry')
   if (retry === undefined || seen.state !== 'failed' || order.program.throws || had(record, ...OVERRIDES))
     return
+  // The operator may have chosen a step behind the failure, and a time limit can have hidden a collected one.
+  if (retry.step !== undefined || (order.errors === 'collected' && order.timeoutMs !== undefined)) return
   // A race that has failed runs again, but another branch can win it at once. The code then throws an older error.
   // Likewise, it no longer awaits the other branches of a failed `Promise.all`. The journal does not show what
   // code awaits, so these retries cannot be refused.

@@ -11,6 +11,21 @@ export async function serveCustomers(production: Production, event: number, dice
   for (const order of [0, 1, 2].map((i) => makeOrder(`order-${event}-${i}`, dice))) {
     await placeOrder(production, order)
     await sleep(100)
+    if (dice.chance(0.15)) await cancelOrder(production, order)
+  }
+}
+
+/** The web process has no worker, so the request races with a saga in another process. */
+async function cancelOrder({ ledger, shop }: Production, { id, saga }: Order): Promise<void> {
+  const atMs = ledger.now()
+  const record = ledger.orders.get(id) as OrderRecord
+  try {
+    const isAccepted = await shop.sagas[saga].get(id).cancel()
+    ledger.situations.add(isAccepted ? 'a cancellation is accepted' : 'a cancellation is refused')
+    if (isAccepted) record.actions.push({ action: 'sagas.cancel', atMs })
+  } catch (error) {
+    // An operator has just purged the saga.
+    if ((error as { code?: string }).code !== 'SAGA_NOT_FOUND') throw error
   }
 }
 
@@ -24,9 +39,9 @@ export async function placeOrder(
   const record: OrderRecord = {
     order,
     sentAtMs,
-    sagaId: order.id,
     unsentSignals: signalsOf(order.program),
     seen: { state: 'running', why: '', activeAtMs: sentAtMs },
+    acceptedRepeats: [],
     actions: [],
   }
   ledger.orders.set(order.id, record)
@@ -45,7 +60,7 @@ export async function sendSignals({ ledger, shop }: Production, isDue: () => boo
     const [name] = record.unsentSignals
     if (name === undefined || record.acceptedAtMs === undefined || record.isSagaDeleted || !isDue()) continue
     const isAccepted = await shop.sagas[record.order.saga]
-      .get(record.sagaId)
+      .get(record.order.id)
       .signal(name, record.order.id)
       .catch((error) => (error.code === 'SAGA_NOT_FOUND' ? false : Promise.reject(error)))
     if (!isAccepted) continue

@@ -1,5 +1,5 @@
 /** Everything that the application and its operators did and were told. Holdfast cannot reach it. */
-import type { Order, Version } from './plan.ts'
+import { type Order, sellersOf, type Version } from './plan.ts'
 
 export interface Effect {
   /** The id of an order, or the name of a schedule. */
@@ -9,6 +9,8 @@ export interface Effect {
   readonly atMs: number
   /** The start of the transaction that committed the effect. */
   readonly beganMs?: number
+  /** The idempotency key, if another service has received one. */
+  readonly key?: string
 }
 
 export interface OrderRecord {
@@ -16,13 +18,13 @@ export interface OrderRecord {
   readonly sentAtMs: number
   /** Undefined while the customer has no answer. */
   acceptedAtMs?: number
-  /** The id of its saga, which changes with a fork. */
-  sagaId: string
   unsentSignals: string[]
   /** The saga as operators last saw it. It cannot have ended before `activeAtMs`. */
   seen: { readonly state: string; readonly why: string; readonly activeAtMs: number }
   isSagaDeleted?: boolean
-  /** The accepted actions of operators. `step` names the consumer, if the action concerned an event. */
+  /** The effects whose repetition an operator has accepted, once for each time. */
+  readonly acceptedRepeats: string[]
+  /** The accepted actions. `step` names the consumer of an event, or the step to which a saga went back. */
   readonly actions: { readonly action: string; readonly atMs: number; readonly step?: string }[]
 }
 
@@ -46,6 +48,24 @@ export type Invariant =
   | 'status tells the truth'
   | 'calls and processes do not fail'
 
+/** What must have happened, so that the invariants were put to the test. The fixed seeds cover all of it. */
+export const SITUATIONS = [
+  'an ORM is used',
+  'a worker is killed',
+  'the reply to an effect is lost',
+  'a retention nearly ends',
+  'a saga times out',
+  'a cancellation is accepted',
+  'a cancellation is refused',
+  'a failed saga is retried',
+  'a retry is refused, because it may repeat an effect',
+  'a repeat is accepted',
+  'a saga goes back to a step',
+  'a reservation runs again',
+  'a dead letter is retried',
+] as const
+export type Situation = (typeof SITUATIONS)[number]
+
 export interface Violation {
   readonly invariant: Invariant
   readonly subject: string
@@ -67,6 +87,7 @@ export class Ledger {
   readonly crashes: number[] = []
   readonly events: { atMs: number; text: string }[] = []
   readonly violations: Violation[] = []
+  readonly situations = new Set<Situation>()
 
   constructor(now: () => number) {
     this.now = now
@@ -76,7 +97,14 @@ export class Ledger {
     this.violations.push({ invariant, subject, found })
   }
 
-  /** Returns the order that the id of a saga, a child, a fork or an event belongs to. */
+  /** Returns the sellers that the latest reservation of an order has found. */
+  sellersOf(id: string): string[] {
+    const { key } =
+      this.externalEffects.findLast((e) => e.subject === id && e.step === 'reserve' && e.phase === 'do') ?? {}
+    return key === undefined ? [] : sellersOf(key)
+  }
+
+  /** Returns the order that the id of a saga, a child or an event belongs to. */
   orderOf(id: string): OrderRecord | undefined {
     return this.orders.get(/^order-\d+-\d+/.exec(id)?.[0] ?? '')
   }

@@ -4,6 +4,7 @@ import { holdfast } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'
 import { expect, it } from 'vitest'
 import { explain, shrink } from './explain.ts'
+import { SITUATIONS, type Situation } from './ledger.ts'
 import { live } from './live.ts'
 import { ACTIONS } from './operator.ts'
 import { makePlan, type Plan } from './plan.ts'
@@ -13,7 +14,11 @@ const numbers = (name: string) =>
   process.env[`HOLDFAST_LIFECYCLE_${name}`]?.split(',').filter(Boolean).map(Number)
 const [newSeeds = 0] = numbers('NEW_SEEDS') ?? []
 const [shrinkMinutes = 10] = numbers('SHRINK_MINUTES') ?? []
-const seeds = [...(numbers('SEEDS') ?? [2, 4]), ...Array.from({ length: newSeeds }, () => randomInt(1e9))]
+const FIXED_SEEDS = [4, 17]
+const seeds = [
+  ...(numbers('SEEDS') ?? FIXED_SEEDS),
+  ...Array.from({ length: newSeeds }, () => randomInt(1e9)),
+]
 const events = numbers('EVENTS')
 
 it('knows every action of createAdmin', async () => {
@@ -25,6 +30,8 @@ it('knows every action of createAdmin', async () => {
   const offered = String(refusal).match(/(?<=["'])[a-z-]+\.[a-z-]+(?=["'])/g)
   expect(offered?.sort()).toEqual(Object.keys(ACTIONS).sort())
 })
+
+const occurred = new Set<Situation>()
 
 /** All failed seeds share the time for shrinking. */
 let shrinkUntilMs: number | undefined
@@ -39,6 +46,8 @@ it.concurrent.for(seeds)(
       timeline: whole.timeline.filter(({ number }) => events?.includes(number) ?? true),
     }
     const outcome = await live(plan)
+    for (const situation of FIXED_SEEDS.includes(seed) ? outcome.ledger.situations : [])
+      occurred.add(situation)
     const [first] = outcome.ledger.violations
     if (first === undefined) return
     process.stderr.write(`${explain(plan, outcome)}\n`) // at once, because shrinking takes minutes
@@ -49,3 +58,8 @@ it.concurrent.for(seeds)(
     )
   },
 )
+
+if (numbers('SEEDS') === undefined && events === undefined)
+  it('has met each situation that an invariant needs, in the fixed seeds', () => {
+    expect(SITUATIONS.filter((situation) => !occurred.has(situation))).toEqual([])
+  })

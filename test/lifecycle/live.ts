@@ -20,7 +20,7 @@ import {
   checkTableSizes,
   observeSagas,
 } from './observe.ts'
-import { act, actOnSagas, operate } from './operator.ts'
+import { ACTIONS, act, actOnSagas, operate, retryOne } from './operator.ts'
 import { DAY_MS, HOUR_MS, makeOrder, type Plan, type TimelineEvent } from './plan.ts'
 import { allPages, Production } from './production.ts'
 
@@ -52,9 +52,10 @@ class Year {
     this.#production = production
   }
 
-  async run({ timeline, measuresCost }: Plan): Promise<void> {
+  async run({ application, timeline, measuresCost, seed: yearSeed }: Plan): Promise<void> {
     const production = this.#production
     const { ledger } = production
+    if (application.library !== 'pg') ledger.situations.add('an ORM is used')
     const firstCost = measuresCost && (await this.#withoutWorkers(() => measureCost(production)))
     for (const event of timeline) {
       const { seed, ...shown } = event
@@ -65,7 +66,7 @@ class Year {
       if (event.number % 4 === 3) await checkSlots(production)
     }
     await this.#calmDown()
-    if (ledger.violations.length === 0) await this.#clearFailures()
+    if (ledger.violations.length === 0) await this.#clearFailures(diceOf(yearSeed))
     await production.tell('stop')
     if (ledger.violations.length === 0) await this.#outliveRetention()
     if (!firstCost) return
@@ -88,6 +89,7 @@ class Year {
         return underLoad(this.#restart(production.workersOf(event.service), event.times))
       case 'kill':
         await customers()
+        ledger.situations.add('a worker is killed')
         ledger.crashes.push(ledger.now())
         return production.replace([dice.pick(production.workersOf(event.service))])
       case 'only drain':
@@ -112,12 +114,10 @@ class Year {
       case 'operator':
         return underLoad(operate(production, dice))
       case 'time passes':
-        ledger.crashes.push(ledger.now()) // all leases expire
-        await this.#jump(event.hours * HOUR_MS)
-        // The timers of the processes do not jump, but a worker cleans up when it starts.
-        await underLoad(this.#restart([dice.pick(production.workers)], 1))
-        await database.query('vacuum analyze')
-        return checkRetention(production)
+        return this.#passTime(event.hours * HOUR_MS, dice, customers)
+      case 'retention nearly ends':
+        ledger.situations.add('a retention nearly ends')
+        return this.#passTime(application.retentionMs.shop - HOUR_MS, dice, customers)
       case 'move':
         return this.#move(event.withSequences, customers)
       case 'migrate': {
@@ -126,6 +126,16 @@ class Year {
         return code === 0 || ledger.report('calls and processes do not fail', 'migrate', output)
       }
     }
+  }
+
+  async #passTime(ms: number, dice: Dice, customers: () => Promise<void>): Promise<void> {
+    const production = this.#production
+    production.ledger.crashes.push(production.ledger.now()) // all leases expire
+    await this.#jump(ms)
+    // The timers of the processes do not jump, but a worker cleans up when it starts.
+    await Promise.all([this.#restart([dice.pick(production.workers)], 1), customers()])
+    await production.database.query('vacuum analyze')
+    await checkRetention(production)
   }
 
   async #restart(workers: Production['workers'], times: number): Promise<void> {
@@ -249,8 +259,11 @@ class Year {
     }))
   }
 
-  async #clearFailures(): Promise<void> {
+  async #clearFailures(dice: Dice): Promise<void> {
     const production = this.#production
+    await ACTIONS['dead-letters.retry'](production, dice)
+    for (const record of production.ledger.orders.values())
+      if (record.seen.state === 'failed' && !record.isSagaDeleted) await retryOne(production, dice, record)
     await actOnSagas(production, { action: 'sagas.retry', filter: { state: 'stuck' } })
     await this.#settle()
     await act(production, { action: 'dead-letters.purge', filter: { all: true } })

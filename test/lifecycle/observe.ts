@@ -15,9 +15,10 @@ export async function observeSagas({ admin, ledger, application }: Production): 
   const sagas = new Map((await allPages((paging) => admin.sagas(paging))).map((saga) => [saga.id, saga]))
   for (const record of records) {
     // The list can miss a saga that changes its state while the list is read.
-    const saga = sagas.get(record.sagaId) ?? (await admin.saga(record.sagaId))
+    const saga = sagas.get(record.order.id) ?? (await admin.saga(record.order.id))
     const { state, activeAtMs } = record.seen
     if (saga !== null) {
+      if (saga.why.includes('timeoutMs')) ledger.situations.add('a saga times out')
       record.seen = {
         state: saga.state,
         why: saga.why,

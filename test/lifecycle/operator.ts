@@ -1,6 +1,5 @@
 /** An operator who looks at the lists of `createAdmin`, and takes any action that they offer. */
 import type { ActionName, ActionRequest, SagaAction, SagaDetailsView } from 'holdfast/admin'
-import { signalsOf } from '../../packages/holdfast/test/workflows/saga/program.ts'
 import type { Dice } from './dice.ts'
 import type { OrderRecord } from './ledger.ts'
 import { observeSagas } from './observe.ts'
@@ -10,10 +9,11 @@ type Act = (production: Production, dice: Dice) => Promise<unknown>
 
 /** The test fails if `createAdmin` has an action that is missing here. */
 export const ACTIONS: Record<ActionName, Act> = {
-  async 'sagas.retry'(production) {
+  async 'sagas.retry'(production, dice) {
     // The studio's "Retry all".
     for (const { kind, name, cause } of (await production.admin.gaveUp())?.groups ?? [])
       if (kind === 'sagas') await actOnSagas(production, { action: 'sagas.retry', filter: { name, cause } })
+    await retryOne(production, dice)
   },
   'sagas.skip': onSaga('sagas.skip'),
   'sagas.compensate': onSaga('sagas.compensate'),
@@ -26,17 +26,7 @@ export const ACTIONS: Record<ActionName, Act> = {
       record.unsentSignals = record.unsentSignals.filter((unsent) => unsent !== name)
     },
   ),
-  'sagas.fork': onSaga(
-    'sagas.fork',
-    ({ id, timeline }, dice) => {
-      const from = dice.pick(timeline.filter(({ step }) => /^\w+$/.test(step)))?.step
-      return from === undefined ? undefined : { from, newId: `${id}-fork` }
-    },
-    (record, { newId }) => {
-      record.sagaId = newId
-      record.unsentSignals = signalsOf(record.order.program)
-    },
-  ),
+  'sagas.abandon': onSaga('sagas.abandon'),
   'messages.retry': onEvent('messages.retry'),
   'messages.give-up': onEvent('messages.give-up'),
   'dead-letters.retry': onEvent('dead-letters.retry'),
@@ -106,11 +96,46 @@ export async function actOnSagas(production: Production, request: ActionRequest)
   const atMs = production.ledger.now()
   const records = (await act(production, request)).flatMap((id) => production.ledger.orderOf(id) ?? [])
   for (const record of records) {
-    record.actions.push({ action: request.action, atMs })
-    if (request.action === 'sagas.retry' || request.action === 'sagas.fork')
+    const { action, from: step } = request as { action: string; from?: string }
+    record.actions.push({ action, atMs, ...(step && { step }) })
+    if (action === 'sagas.retry' && record.seen.state === 'failed')
+      production.ledger.situations.add('a failed saga is retried')
+    if (action === 'sagas.retry' || action === 'sagas.skip')
       record.seen = { state: 'running', why: '', activeAtMs: atMs }
   }
   return records
+}
+
+/** Retries one saga, perhaps from a step, and accepts the repeats that the refusal names. */
+export async function retryOne(production: Production, dice: Dice, given?: OrderRecord): Promise<void> {
+  const { admin, ledger } = production
+  const saga = await (given ? admin.saga(given.order.id) : pickSaga(production, dice, 'sagas.retry'))
+  const record = saga && ledger.orderOf(saga.id)
+  if (!saga || !record) return
+  const step = dice.pick(saga.timeline.filter(({ step }) => step !== ''))?.step
+  const from = saga.cause !== null && dice.chance(0.6) ? undefined : step
+  const request = { action: 'sagas.retry', filter: { ids: [saga.id] }, from } as const
+  const { repeats = [] } = (await admin.run(request, { ...OPERATOR, dryRun: true })).skipped[0] ?? {}
+  if (repeats.length > 0) ledger.situations.add('a retry is refused, because it may repeat an effect')
+  // `pay#2` is the payment of the second seller.
+  const sellers = ledger.sellersOf(saga.id)
+  const effects = repeats.map((call) => {
+    const [name, number = 1] = call.slice(call.lastIndexOf('/') + 1).split('#')
+    return name === 'pay' ? `pay ${sellers[Number(number) - 1]}` : (name as string)
+  })
+  if ((await actOnSagas(production, { ...request, acceptRepeats: repeats })).length === 0) return
+  record.acceptedRepeats.push(...effects)
+  if (repeats.length > 0) ledger.situations.add('a repeat is accepted')
+  if (from !== undefined) ledger.situations.add('a saga goes back to a step')
+}
+
+/** Looks at one saga of each state, because the interesting states are rare. */
+async function pickSaga({ admin, ledger }: Production, dice: Dice, action: SagaAction) {
+  const records = [...ledger.orders.values()].filter((r) => r.acceptedAtMs && !r.isSagaDeleted)
+  const candidates = [...new Set(records.map(({ seen }) => seen.state))].map((state) =>
+    admin.saga(dice.pick(records.filter(({ seen }) => seen.state === state)).order.id),
+  )
+  return dice.pick((await Promise.all(candidates)).filter((one) => one?.actions.includes(action)))
 }
 
 function onSaga<Fields extends object>(
@@ -119,12 +144,7 @@ function onSaga<Fields extends object>(
   after?: (record: OrderRecord, fields: Fields) => void,
 ): Act {
   return async (production, dice) => {
-    const records = [...production.ledger.orders.values()].filter((r) => r.acceptedAtMs && !r.isSagaDeleted)
-    // Looks at one saga of each state, because the interesting states are rare.
-    const candidates = [...new Set(records.map(({ seen }) => seen.state))].map((state) =>
-      production.admin.saga(dice.pick(records.filter(({ seen }) => seen.state === state)).sagaId),
-    )
-    const saga = dice.pick((await Promise.all(candidates)).filter((one) => one?.actions.includes(action)))
+    const saga = await pickSaga(production, dice, action)
     const fields = saga && fieldsOf(saga, dice)
     if (!fields) return
     const request = { action, filter: { ids: [saga.id] }, ...fields } as ActionRequest
@@ -140,8 +160,10 @@ function onEvent(action: Extract<ActionName, `${'messages' | 'dead-letters'}.${s
       : admin.deadLetters({ filter: { topic: 'orders' } }))
     const item = dice.pick([...(page?.items ?? [])])
     const atMs = ledger.now()
-    if (item !== undefined && (await act(production, { action, filter: { ids: [item.id] } })).length > 0)
-      ledger.orderOf(item.messageId)?.actions.push({ action, atMs, step: item.source })
+    if (item === undefined || (await act(production, { action, filter: { ids: [item.id] } })).length === 0)
+      return
+    ledger.orderOf(item.messageId)?.actions.push({ action, atMs, step: item.source })
+    if (action === 'dead-letters.retry') ledger.situations.add('a dead letter is retried')
   }
 }
 

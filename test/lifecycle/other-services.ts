@@ -71,6 +71,8 @@ export class OtherServices {
     const endMs = performance.now() + (call.effect ? Number.POSITIVE_INFINITY : SLOW_MS)
     while (call.isHeavy && this.condition === 'slow' && performance.now() < endMs) await sleep(50)
     const isLost = condition === 'lost replies' || fails === 'lost'
+    if (condition === 'lost replies' && call.effect)
+      this.#ledger.situations.add('the reply to an effect is lost')
     return isLost ? new Response('the reply is lost', { status: 500 }) : response
   }
 
@@ -81,7 +83,7 @@ export class OtherServices {
     const { phase, caller } = effect
     const has = (other: string) => this.#seen.has(`${other} ${caller} ${step}`)
     if (phase === 'do' ? !has('compensate') : has('do'))
-      this.#ledger.externalEffects.push({ subject, step, phase, atMs: this.#ledger.now() })
+      this.#ledger.externalEffects.push({ subject, step, phase, key: effect.key, atMs: this.#ledger.now() })
     this.#seen.add(`${phase} ${caller} ${step}`)
     return new Response()
   }

@@ -1,5 +1,5 @@
 /** Turns a seed into plain data: an application, a timeline, and the requests of its customers. */
-import { makeProgram, type Program } from '../../packages/holdfast/test/workflows/saga/program.ts'
+import { makeProgram, type Program, type Step } from '../../packages/holdfast/test/workflows/saga/program.ts'
 import { type Dice, diceOf } from './dice.ts'
 
 export const HOUR_MS = 3_600_000
@@ -42,6 +42,8 @@ const HAPPENINGS = {
   'open transaction': () => ({}),
   'open snapshot': () => ({}),
   operator: () => ({}),
+  /** Jumps to shortly before the latest orders expire. */
+  'retention nearly ends': () => ({}),
   'time passes': (dice: Dice) => ({ hours: dice.pick([7, 30, 8 * 24 + 5, 35 * 24 + 11, 70 * 24 + 17]) }),
   move: (dice: Dice) => ({ withSequences: dice.chance(0.4) }),
   migrate: () => ({}),
@@ -70,6 +72,7 @@ const WEIGHTS: Record<Kind, number> = {
   'open transaction': 1,
   'open snapshot': 1,
   operator: 7,
+  'retention nearly ends': 1,
   'time passes': 4,
   move: 1,
   migrate: 1,
@@ -116,6 +119,9 @@ export interface Order {
   readonly isHeavy: boolean
   readonly saga: 'checkout' | 'job'
   readonly program: Program
+  /** If set, the saga first reserves goods, and pays each of their sellers with this step. See `sellersOf`. */
+  readonly payout: Step | undefined
+  readonly timeoutMs: number | undefined
   readonly compensates: boolean
   /** With `collected`, the code continues after a failure, and throws the first error at its end. */
   readonly errors: 'thrown' | 'wrapped' | 'collected'
@@ -142,7 +148,14 @@ export function makeOrder(id: string, dice: Dice): Order {
     isHeavy: dice.chance(0.4),
     saga: isJob ? 'job' : 'checkout',
     program: isJob ? { ...program, nodes: [step], throws: false } : { ...program, nodes },
+    payout: !isJob && dice.chance(0.4) ? { ...step, name: 'pay', compensates: dice.chance(0.3) } : undefined,
+    timeoutMs: dice.chance(0.2) ? dice.pick([1_000, 6 * HOUR_MS]) : undefined,
     compensates: !isJob && dice.chance(0.75),
     errors: dice.pick(hasPivot ? ['thrown', 'wrapped'] : ['thrown', 'thrown', 'wrapped', 'collected']),
   }
+}
+
+/** Each run of the reservation has its own key, and so finds other sellers. */
+export function sellersOf(key: string): string[] {
+  return ['ada', 'bob', 'cy'].filter((_, i) => i === 2 || Number.parseInt(key[i] as string, 16) >= 8)
 }

@@ -505,6 +505,7 @@ CREATE TABLE holdfast.holdfast_saga (
     started_at_ms bigint NOT NULL,
     deadline_at_ms bigint,
     parent_incarnation bigint,
+    retry_id bigint,
     retention_ms bigint DEFAULT '2592000000'::bigint NOT NULL,
     kept_ms bigint DEFAULT 0 NOT NULL,
     priority integer DEFAULT 0 NOT NULL,
@@ -517,7 +518,6 @@ CREATE TABLE holdfast.holdfast_saga (
     former_debounce_key text,
     input_hash text,
     input text,
-    continues text,
     context text,
     is_erased smallint DEFAULT 0 NOT NULL,
     events smallint DEFAULT 0 NOT NULL,
@@ -558,7 +558,7 @@ CASE
     WHEN (reason ~~ '%the reply to "%'::text) THEN '/reply'::text
     WHEN (reason ~~ '%signal "%'::text) THEN '/signal'::text
     WHEN (reason ~~ '%saga "%'::text) THEN '/child'::text
-    WHEN ((reason ~~ 'sleep "%'::text) OR ((begun = 0) AND (due_at_ms > started_at_ms))) THEN '/timer'::text
+    WHEN ((reason ~~ 'sleep "%'::text) OR (((begun + events) = 0) AND (due_at_ms > started_at_ms))) THEN '/timer'::text
     WHEN (flow_key IS NOT NULL) THEN '/queue'::text
     ELSE '/runner'::text
 END)) STORED
@@ -681,222 +681,222 @@ INSERT INTO holdfast.holdfast_consumer VALUES
 	('tickets', 'kitchen', 'kitchen', 0, NULL, NULL),
 	('replies', 'sagas', 'sagas', 0, NULL, NULL);
 INSERT INTO holdfast.holdfast_dead_letter VALUES
-	('786303b7-b486-4bcc-9090-6075987b6335', 'inbox/billing', 7, 1, 0, NULL, 0, 1798477633847, 1798477631599, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+	('1043463d-e7be-4754-acd4-2a844bd15608', 'inbox/billing', 7, 1, 0, NULL, 0, 1798501574264, 1798501573684, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 INSERT INTO holdfast.holdfast_fence VALUES
-	('import', 1798477634382000, 'host:10313:8:936fb48c-1b80/1');
+	('import', 1798501574407000, 'host:25184:8:68c16fe8-ec04/1');
 INSERT INTO holdfast.holdfast_heartbeat VALUES
-	('edbf7dc4-d14a-40ce-aeab-444bf805abd1', 1, 1798477640465, 10000),
-	('0a2db068-cf66-4adb-85d1-1308a53e5e5b', 4, 1798477642060, 10000),
-	('dacdc4e6-c0d0-42e3-9854-f4fd0ec54d88', 4, 1798477644575, 10000);
+	('6de701a9-8c90-407f-a603-6680e9949dc3', 1, 1798501582997, 10000),
+	('2df12be3-ebc7-40b1-9440-a591266fa818', 2, 1798501583837, 10000),
+	('85bd50b5-44ea-49cd-abee-6fc5ed6185f3', 1, 1798501584465, 10000);
 INSERT INTO holdfast.holdfast_history VALUES
-	(1027, 29974627, 0, 0, 0);
+	(1426, 29975026, 0, 0, 0);
 INSERT INTO holdfast.holdfast_id_counter VALUES
 	('ids', 1, 4096);
 INSERT INTO holdfast.holdfast_idempotency_record VALUES
-	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798477631544, 315360000000),
-	('inbox/billing', 'handled', 'orders', 1, NULL, 1798477633683, 315360000000),
-	('inbox/kitchen', 'cancelled~b9terh5q0/cook:do', 'tickets', 1, NULL, 1798477633696, 604800000),
-	('participant/messages', 'cancelled~b9terh5q0', '', 0, NULL, 1798477633738, 315360000000),
-	('participant/messages', 'cancelled~b9terh5q0', 'cook/do', 0, NULL, 1798477633738, 315360000000),
-	('inbox/kitchen', 'asking~1sjpxq0ox2/cook:do', 'tickets', 1, NULL, 1798477633786, 604800000),
-	('inbox/billing', 'dead', 'orders', 1, NULL, 1798477633810, 315360000000),
-	('participant/messages', 'asking~1sjpxq0ox2', '', 0, NULL, 1798477633822, 315360000000),
-	('participant/messages', 'asking~1sjpxq0ox2', 'cook/do', 0, NULL, 1798477633822, 315360000000);
+	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798501573665, 315360000000),
+	('inbox/kitchen', 'asking~hevgz6h2b/cook:do', 'tickets', 1, NULL, 1798501574185, 604800000),
+	('participant/messages', 'asking~hevgz6h2b', '', 0, NULL, 1798501574195, 315360000000),
+	('participant/messages', 'asking~hevgz6h2b', 'cook/do', 0, NULL, 1798501574195, 315360000000),
+	('inbox/kitchen', 'cancelled~1185aqqckg/cook:do', 'tickets', 1, NULL, 1798501574222, 604800000),
+	('participant/messages', 'cancelled~1185aqqckg', '', 0, NULL, 1798501574230, 315360000000),
+	('participant/messages', 'cancelled~1185aqqckg', 'cook/do', 0, NULL, 1798501574230, 315360000000),
+	('inbox/billing', 'handled', 'orders', 1, NULL, 1798501574248, 315360000000),
+	('inbox/billing', 'dead', 'orders', 1, NULL, 1798501574262, 315360000000);
 INSERT INTO holdfast.holdfast_inbox_parked VALUES
-	('inbox/billing', 'orders', 1, 'key parked', 1798477632932001, 2, 1798477631930, 1798555796064, '1798477631612', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
-	('inbox/billing', 'orders', 1, 'key parked', 1798477632932002, 1, 1798477631930, 1798477633882, '1798477631619', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
+	('inbox/billing', 'orders', 1, 'key parked', 1798501574012001, 2, 1798501573789, 1798571815644, '1798501573685', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
+	('inbox/billing', 'orders', 1, 'key parked', 1798501574012002, 1, 1798501573789, 1798501574280, '1798501573688', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
 INSERT INTO holdfast.holdfast_inbox_session VALUES
-	('inbox/billing/orders', 0, 'host:10313:11:936fb48c-1b80'),
-	('inbox/billing/orders', 7, 'host:10313:11:936fb48c-1b80'),
-	('inbox/billing/orders', 3, 'host:10313:11:936fb48c-1b80'),
-	('inbox/billing/orders', 5, 'host:10313:11:936fb48c-1b80'),
-	('inbox/billing/orders', 4, 'host:10313:11:936fb48c-1b80'),
-	('inbox/billing/orders', 2, 'host:10313:11:936fb48c-1b80'),
-	('inbox/billing/orders', 1, 'host:10313:11:936fb48c-1b80'),
-	('inbox/billing/orders', 6, 'host:10313:11:936fb48c-1b80'),
-	('inbox/kitchen/tickets', 0, 'host:10313:12:936fb48c-1b80'),
-	('inbox/kitchen/tickets', 2, 'host:10313:12:936fb48c-1b80'),
-	('inbox/kitchen/tickets', 1, 'host:10313:12:936fb48c-1b80'),
-	('inbox/kitchen/tickets', 3, 'host:10313:12:936fb48c-1b80'),
-	('inbox/kitchen/tickets', 5, 'host:10313:12:936fb48c-1b80'),
-	('inbox/kitchen/tickets', 4, 'host:10313:12:936fb48c-1b80'),
-	('inbox/kitchen/tickets', 7, 'host:10313:12:936fb48c-1b80'),
-	('inbox/kitchen/tickets', 6, 'host:10313:12:936fb48c-1b80'),
-	('inbox/sagas/replies', 0, 'host:10313:13:936fb48c-1b80'),
-	('inbox/sagas/replies', 1, 'host:10313:13:936fb48c-1b80'),
-	('inbox/sagas/replies', 2, 'host:10313:13:936fb48c-1b80'),
-	('inbox/sagas/replies', 3, 'host:10313:13:936fb48c-1b80'),
-	('inbox/sagas/replies', 4, 'host:10313:13:936fb48c-1b80'),
-	('inbox/sagas/replies', 6, 'host:10313:13:936fb48c-1b80'),
-	('inbox/sagas/replies', 5, 'host:10313:13:936fb48c-1b80'),
-	('inbox/sagas/replies', 7, 'host:10313:13:936fb48c-1b80');
+	('inbox/kitchen/tickets', 7, 'host:25184:12:68c16fe8-ec04'),
+	('inbox/kitchen/tickets', 0, 'host:25184:12:68c16fe8-ec04'),
+	('inbox/kitchen/tickets', 5, 'host:25184:12:68c16fe8-ec04'),
+	('inbox/kitchen/tickets', 6, 'host:25184:12:68c16fe8-ec04'),
+	('inbox/kitchen/tickets', 3, 'host:25184:12:68c16fe8-ec04'),
+	('inbox/kitchen/tickets', 2, 'host:25184:12:68c16fe8-ec04'),
+	('inbox/kitchen/tickets', 4, 'host:25184:12:68c16fe8-ec04'),
+	('inbox/kitchen/tickets', 1, 'host:25184:12:68c16fe8-ec04'),
+	('inbox/sagas/replies', 0, 'host:25184:13:68c16fe8-ec04'),
+	('inbox/sagas/replies', 1, 'host:25184:13:68c16fe8-ec04'),
+	('inbox/sagas/replies', 5, 'host:25184:13:68c16fe8-ec04'),
+	('inbox/sagas/replies', 2, 'host:25184:13:68c16fe8-ec04'),
+	('inbox/sagas/replies', 3, 'host:25184:13:68c16fe8-ec04'),
+	('inbox/sagas/replies', 4, 'host:25184:13:68c16fe8-ec04'),
+	('inbox/sagas/replies', 6, 'host:25184:13:68c16fe8-ec04'),
+	('inbox/billing/orders', 0, 'host:25184:11:68c16fe8-ec04'),
+	('inbox/billing/orders', 1, 'host:25184:11:68c16fe8-ec04'),
+	('inbox/sagas/replies', 7, 'host:25184:13:68c16fe8-ec04'),
+	('inbox/billing/orders', 5, 'host:25184:11:68c16fe8-ec04'),
+	('inbox/billing/orders', 3, 'host:25184:11:68c16fe8-ec04'),
+	('inbox/billing/orders', 2, 'host:25184:11:68c16fe8-ec04'),
+	('inbox/billing/orders', 4, 'host:25184:11:68c16fe8-ec04'),
+	('inbox/billing/orders', 6, 'host:25184:11:68c16fe8-ec04'),
+	('inbox/billing/orders', 7, 'host:25184:11:68c16fe8-ec04');
 INSERT INTO holdfast.holdfast_lease VALUES
-	('drained', 'inbox/mail/orders', 'drain', 1, 1798477631361, 600000, NULL),
-	('drained', 'outbox/default', 'drain', 1, 1798477631361, 600000, NULL),
-	('inbox/sagas/replies/members', 'host:10313:13:936fb48c-1b80', 'host:10313:13:936fb48c-1b80', 1, 1798477644709, 10000, NULL),
-	('inbox/mail/orders', '2', 'host:10313:2:936fb48c-1b80', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '1', 'host:10313:2:936fb48c-1b80', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '0', 'host:10313:2:936fb48c-1b80', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '4', 'host:10313:2:936fb48c-1b80', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '3', 'host:10313:2:936fb48c-1b80', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '6', 'host:10313:2:936fb48c-1b80', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '5', 'host:10313:2:936fb48c-1b80', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '7', 'host:10313:2:936fb48c-1b80', 1, 0, 10000, NULL),
-	('inbox/kitchen/tickets', '0', 'host:10313:12:936fb48c-1b80', 2, 1798477644790, 10000, NULL),
-	('outbox/default/members', 'host:10313:10:936fb48c-1b80', 'host:10313:10:936fb48c-1b80', 1, 1798477644511, 10000, NULL),
-	('inbox/billing/orders/members', 'host:10313:11:936fb48c-1b80', 'host:10313:11:936fb48c-1b80', 1, 1798477644533, 10000, NULL),
-	('outbox/default', 'mover', 'host:10313:10:936fb48c-1b80', 1, 1798477644616, 10000, NULL),
-	('inbox/kitchen/tickets/members', 'host:10313:12:936fb48c-1b80', 'host:10313:12:936fb48c-1b80', 1, 1798477644653, 10000, NULL),
-	('inbox/billing/orders', '0', 'host:10313:11:936fb48c-1b80', 2, 1798477644694, 10000, NULL),
-	('inbox/billing/orders', '1', 'host:10313:11:936fb48c-1b80', 2, 1798477644694, 10000, NULL),
-	('inbox/billing/orders', '2', 'host:10313:11:936fb48c-1b80', 2, 1798477644694, 10000, NULL),
-	('inbox/billing/orders', '3', 'host:10313:11:936fb48c-1b80', 2, 1798477644694, 10000, NULL),
-	('inbox/billing/orders', '4', 'host:10313:11:936fb48c-1b80', 2, 1798477644694, 10000, NULL),
-	('inbox/billing/orders', '5', 'host:10313:11:936fb48c-1b80', 2, 1798477644694, 10000, NULL),
-	('inbox/billing/orders', '6', 'host:10313:11:936fb48c-1b80', 2, 1798477644694, 10000, NULL),
-	('inbox/billing/orders', '7', 'host:10313:11:936fb48c-1b80', 2, 1798477644694, 10000, NULL),
-	('drained', 'inbox/billing/orders', 'drain', 1, 1798477634062, 600000, NULL),
-	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798477634062, 600000, NULL),
-	('drained', 'inbox/sagas/replies', 'drain', 1, 1798477634062, 600000, NULL),
-	('drained', 'saga/checkout', 'drain', 1, 1798477634062, 600000, NULL),
-	('drained', 'saga/child', 'drain', 1, 1798477634063, 600000, NULL),
-	('drained', 'saga/index', 'drain', 1, 1798477634063, 600000, NULL),
-	('drained', 'saga/report', 'drain', 1, 1798477634063, 600000, NULL),
-	('drained', 'schedule/report', 'drain', 1, 1798477634063, 600000, NULL),
-	('saga-runners/members', 'host:10313:9:936fb48c-1b80', 'host:10313:9:936fb48c-1b80', 1, 1798477644575, 10000, 'dacdc4e6-c0d0-42e3-9854-f4fd0ec54d88'),
-	('inbox/kitchen/tickets', '1', 'host:10313:12:936fb48c-1b80', 2, 1798477644790, 10000, NULL),
-	('inbox/kitchen/tickets', '2', 'host:10313:12:936fb48c-1b80', 2, 1798477644790, 10000, NULL),
-	('inbox/kitchen/tickets', '3', 'host:10313:12:936fb48c-1b80', 2, 1798477644790, 10000, NULL),
-	('inbox/kitchen/tickets', '4', 'host:10313:12:936fb48c-1b80', 2, 1798477644790, 10000, NULL),
-	('inbox/kitchen/tickets', '5', 'host:10313:12:936fb48c-1b80', 2, 1798477644790, 10000, NULL),
-	('inbox/kitchen/tickets', '6', 'host:10313:12:936fb48c-1b80', 2, 1798477644790, 10000, NULL),
-	('inbox/kitchen/tickets', '7', 'host:10313:12:936fb48c-1b80', 2, 1798477644790, 10000, NULL),
-	('inbox/sagas/replies', '0', 'host:10313:13:936fb48c-1b80', 2, 1798477644812, 10000, NULL),
-	('inbox/sagas/replies', '1', 'host:10313:13:936fb48c-1b80', 2, 1798477644812, 10000, NULL),
-	('inbox/sagas/replies', '2', 'host:10313:13:936fb48c-1b80', 2, 1798477644812, 10000, NULL),
-	('inbox/sagas/replies', '3', 'host:10313:13:936fb48c-1b80', 2, 1798477644812, 10000, NULL),
-	('inbox/sagas/replies', '4', 'host:10313:13:936fb48c-1b80', 2, 1798477644812, 10000, NULL),
-	('inbox/sagas/replies', '5', 'host:10313:13:936fb48c-1b80', 2, 1798477644812, 10000, NULL),
-	('inbox/sagas/replies', '6', 'host:10313:13:936fb48c-1b80', 2, 1798477644812, 10000, NULL),
-	('inbox/sagas/replies', '7', 'host:10313:13:936fb48c-1b80', 2, 1798477644812, 10000, NULL);
+	('drained', 'inbox/mail/orders', 'drain', 1, 1798501573621, 600000, NULL),
+	('drained', 'outbox/default', 'drain', 1, 1798501573621, 600000, NULL),
+	('inbox/sagas/replies', '0', 'host:25184:13:68c16fe8-ec04', 2, 1798501584488, 10000, NULL),
+	('inbox/mail/orders', '3', 'host:25184:2:68c16fe8-ec04', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '0', 'host:25184:2:68c16fe8-ec04', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '2', 'host:25184:2:68c16fe8-ec04', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '6', 'host:25184:2:68c16fe8-ec04', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '4', 'host:25184:2:68c16fe8-ec04', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '1', 'host:25184:2:68c16fe8-ec04', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '5', 'host:25184:2:68c16fe8-ec04', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '7', 'host:25184:2:68c16fe8-ec04', 1, 0, 10000, NULL),
+	('inbox/sagas/replies', '1', 'host:25184:13:68c16fe8-ec04', 2, 1798501584488, 10000, NULL),
+	('outbox/default/members', 'host:25184:10:68c16fe8-ec04', 'host:25184:10:68c16fe8-ec04', 1, 1798501584473, 10000, NULL),
+	('outbox/default', 'mover', 'host:25184:10:68c16fe8-ec04', 1, 1798501584486, 10000, NULL),
+	('inbox/kitchen/tickets', '0', 'host:25184:12:68c16fe8-ec04', 2, 1798501584487, 10000, NULL),
+	('inbox/kitchen/tickets', '1', 'host:25184:12:68c16fe8-ec04', 2, 1798501584487, 10000, NULL),
+	('inbox/kitchen/tickets', '2', 'host:25184:12:68c16fe8-ec04', 2, 1798501584487, 10000, NULL),
+	('inbox/kitchen/tickets', '3', 'host:25184:12:68c16fe8-ec04', 2, 1798501584487, 10000, NULL),
+	('inbox/kitchen/tickets', '4', 'host:25184:12:68c16fe8-ec04', 2, 1798501584487, 10000, NULL),
+	('inbox/kitchen/tickets', '5', 'host:25184:12:68c16fe8-ec04', 2, 1798501584487, 10000, NULL),
+	('inbox/kitchen/tickets', '6', 'host:25184:12:68c16fe8-ec04', 2, 1798501584487, 10000, NULL),
+	('inbox/kitchen/tickets', '7', 'host:25184:12:68c16fe8-ec04', 2, 1798501584487, 10000, NULL),
+	('inbox/billing/orders', '0', 'host:25184:11:68c16fe8-ec04', 2, 1798501584487, 10000, NULL),
+	('inbox/billing/orders', '1', 'host:25184:11:68c16fe8-ec04', 2, 1798501584487, 10000, NULL),
+	('inbox/billing/orders', '2', 'host:25184:11:68c16fe8-ec04', 2, 1798501584488, 10000, NULL),
+	('inbox/billing/orders', '3', 'host:25184:11:68c16fe8-ec04', 2, 1798501584488, 10000, NULL),
+	('inbox/billing/orders', '4', 'host:25184:11:68c16fe8-ec04', 2, 1798501584488, 10000, NULL),
+	('inbox/billing/orders', '5', 'host:25184:11:68c16fe8-ec04', 2, 1798501584488, 10000, NULL),
+	('inbox/billing/orders', '6', 'host:25184:11:68c16fe8-ec04', 2, 1798501584488, 10000, NULL),
+	('inbox/billing/orders', '7', 'host:25184:11:68c16fe8-ec04', 2, 1798501584488, 10000, NULL),
+	('inbox/sagas/replies', '2', 'host:25184:13:68c16fe8-ec04', 2, 1798501584488, 10000, NULL),
+	('inbox/sagas/replies', '3', 'host:25184:13:68c16fe8-ec04', 2, 1798501584488, 10000, NULL),
+	('inbox/sagas/replies', '4', 'host:25184:13:68c16fe8-ec04', 2, 1798501584488, 10000, NULL),
+	('inbox/sagas/replies', '5', 'host:25184:13:68c16fe8-ec04', 2, 1798501584488, 10000, NULL),
+	('inbox/sagas/replies', '6', 'host:25184:13:68c16fe8-ec04', 2, 1798501584488, 10000, NULL),
+	('inbox/sagas/replies', '7', 'host:25184:13:68c16fe8-ec04', 2, 1798501584488, 10000, NULL),
+	('drained', 'inbox/billing/orders', 'drain', 1, 1798501574313, 600000, NULL),
+	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798501574313, 600000, NULL),
+	('drained', 'inbox/sagas/replies', 'drain', 1, 1798501574313, 600000, NULL),
+	('drained', 'saga/checkout', 'drain', 1, 1798501574313, 600000, NULL),
+	('drained', 'saga/child', 'drain', 1, 1798501574313, 600000, NULL),
+	('drained', 'saga/index', 'drain', 1, 1798501574313, 600000, NULL),
+	('drained', 'saga/report', 'drain', 1, 1798501574313, 600000, NULL),
+	('drained', 'schedule/report', 'drain', 1, 1798501574313, 600000, NULL),
+	('saga-runners/members', 'host:25184:9:68c16fe8-ec04', 'host:25184:9:68c16fe8-ec04', 1, 1798501584472, 10000, NULL),
+	('inbox/kitchen/tickets/members', 'host:25184:12:68c16fe8-ec04', 'host:25184:12:68c16fe8-ec04', 1, 1798501584477, 10000, NULL),
+	('inbox/sagas/replies/members', 'host:25184:13:68c16fe8-ec04', 'host:25184:13:68c16fe8-ec04', 1, 1798501584477, 10000, NULL),
+	('inbox/billing/orders/members', 'host:25184:11:68c16fe8-ec04', 'host:25184:11:68c16fe8-ec04', 1, 1798501584477, 10000, NULL);
 INSERT INTO holdfast.holdfast_lock VALUES
-	('import', 1798477634382000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:10313:8:936fb48c-1b80/1", "leftMs": 5000}]', 1798477634382);
+	('import', 1798501574407000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:25184:8:68c16fe8-ec04/1", "leftMs": 5000}]', 1798501574407);
 INSERT INTO holdfast.holdfast_outbox VALUES
-	('replica', 6, 0, 7, 1798477635310, NULL, '846dac11-a810-4d75-9569-e73bf8b0fc01', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2bd9edec1-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798477635262001]],"alive":[["berlin",1798477635262001,{"at":"01a2bd9edec1-0000-berlin","value":"soup"}]]}}', NULL),
-	('default', 9, 1, 8, 1798477635311, NULL, '5e171b8f-4338-402d-a19e-58277a6477a2', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
+	('replica', 6, 0, 7, 1798501574614, NULL, 'bf692e2e-c9f9-4b28-a7e7-c4f89a53b834', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2bf0c27c0-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798501574592001]],"alive":[["berlin",1798501574592001,{"at":"01a2bf0c27c0-0000-berlin","value":"soup"}]]}}', NULL),
+	('default', 9, 1, 8, 1798501574618, NULL, '9cc6f84f-9470-414e-b036-aa6c345de913', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_outbox_floor VALUES
-	('default', 2, '1798477629.57558 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
+	('default', 2, '1798501572.62275 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
 INSERT INTO holdfast.holdfast_outbox_later VALUES
-	(1, 'default', 13, 1798564031628, 1798477631629, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
+	(1, 'default', 13, 1798587973691, 1798501573691, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_queue_group VALUES
-	(140027585259468, 'orders', 'mail', 8),
-	(71338750426137, 'orders', 'billing', 8),
-	(95133862239291, 'tickets', 'kitchen', 8),
-	(106104614966421, 'replies', 'sagas', 8);
+	(56764101162315, 'orders', 'mail', 8),
+	(103155937039891, 'tickets', 'kitchen', 8),
+	(45016779456591, 'replies', 'sagas', 8),
+	(82946498251607, 'orders', 'billing', 8);
 INSERT INTO holdfast.holdfast_queue_head VALUES
 	(1, 6, NULL);
 INSERT INTO holdfast.holdfast_queue_message VALUES
-	(0, 1798477631585, 1798477631930, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
-	(1, 1798477631599, 1798477631930, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
-	(2, 1798477631612, 1798477631930, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
-	(3, 1798477631619, 1798477631930, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
-	(4, 1798477632793, 1798477632820, 11, 0, 'tickets', 'asking~1sjpxq0ox2/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~1sjpxq0ox2","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
-	(5, 1798477632793, 1798477632820, 15, 0, 'tickets', 'cancelled~b9terh5q0/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~b9terh5q0","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+	(0, 1798501573680, 1798501573789, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
+	(1, 1798501573684, 1798501573789, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
+	(2, 1798501573685, 1798501573789, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
+	(3, 1798501573688, 1798501573789, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
+	(4, 1798501574143, 1798501574146, 11, 0, 'tickets', 'asking~hevgz6h2b/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~hevgz6h2b","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
+	(5, 1798501574186, 1798501574191, 15, 0, 'tickets', 'cancelled~1185aqqckg/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1185aqqckg","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 INSERT INTO holdfast.holdfast_queue_pending VALUES
-	(140027585259468, 0, 1798477631930, 5),
-	(140027585259468, 1, 1798477631930, 7),
-	(140027585259468, 2, 1798477631930, 1),
-	(140027585259468, 3, 1798477631930, 1);
+	(56764101162315, 0, 1798501573789, 5),
+	(56764101162315, 1, 1798501573789, 7),
+	(56764101162315, 2, 1798501573789, 1),
+	(56764101162315, 3, 1798501573789, 1);
 INSERT INTO holdfast.holdfast_queue_topic VALUES
-	('orders', 0, 0),
 	('tickets', 0, 0),
-	('replies', 0, 0);
+	('replies', 0, 0),
+	('orders', 0, 0);
 INSERT INTO holdfast.holdfast_replica_member VALUES
 	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_replica_record VALUES
-	('cart', 'ada', '[["berlin",1798477635262001]]', '[["berlin",1798477635262001,{"at":"01a2bd9edec1-0000-berlin","value":"soup"}]]', 0, 20686664205384, 58488522654890, 1798477635279, 0);
+	('cart', 'ada', '[["berlin",1798501574592001]]', '[["berlin",1798501574592001,{"at":"01a2bf0c27c0-0000-berlin","value":"soup"}]]', 0, 20686664205384, 45662489477066, 1798501574599, 0);
 INSERT INTO holdfast.holdfast_saga VALUES
-	(148705082209847, 1798477631726, NULL, NULL, 315360000000, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798564031726, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(199487042334803, 1798477631741, NULL, NULL, 2592000000, 0, 0, '3a548dcb-2fee-4f77-8df4-c1c8eba64374', 'index', NULL, NULL, '', 'page', NULL, 'hBSe1SrjMv-5LVbU', '"last"', NULL, NULL, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798564031760, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(213363607580424, 1798477631651, NULL, NULL, 315360000000, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798564032518, 1, 'host:10313:3:936fb48c-1b80', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(181038063210911, 1798477631667, NULL, NULL, 315360000000, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:10313:3:936fb48c-1b80', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(134984751891147, 1798477631676, NULL, NULL, 315360000000, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:10313:3:936fb48c-1b80', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(182096411839526, 1798477631679, NULL, NULL, 315360000000, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:10313:3:936fb48c-1b80', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(31801505823288, 1798477631695, NULL, NULL, 315360000000, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:10313:3:936fb48c-1b80', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(219916632724452, 1798477631663, NULL, NULL, 315360000000, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:10313:3:936fb48c-1b80', NULL, NULL, 'running', NULL, 'saga "parent/child"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(113388336549509, 1798477631643, NULL, NULL, 315360000000, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:10313:3:936fb48c-1b80', NULL, 1798477633090, 'completed', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(100796215807380, 1798477632631, NULL, 219916632724452, 315360000000, 0, 0, 'parent/child', 'child', 'parent', NULL, NULL, NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798564033082, 1, 'host:10313:3:936fb48c-1b80', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(270604462722670, 1798477631719, NULL, NULL, 315360000000, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:10313:3:936fb48c-1b80', NULL, NULL, 'stuck', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(248856807498459, 1798477631700, NULL, NULL, 315360000000, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798477634650, 2, 'host:10313:9:936fb48c-1b80', 1, NULL, 'running', NULL, 'retry of do "charge"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(41450464979107, 1798477631710, NULL, NULL, 315360000000, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798477634650, 2, 'host:10313:9:936fb48c-1b80', 1, NULL, 'compensating', NULL, 'retry of compensate "reserve"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(44620061544309, 1798477635186, NULL, NULL, 315360000000, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798477635186, 1, 'host:10313:9:936fb48c-1b80', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(42882199275386, 1798477635293, NULL, NULL, 315360000000, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798477635293, 1, 'host:10313:9:936fb48c-1b80', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT);
+	(185132723925315, 1798501573718, NULL, NULL, NULL, 315360000000, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798587973718, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(147505690334034, 1798501573721, NULL, NULL, NULL, 2592000000, 0, 0, 'b23e2955-73cd-4fc7-8532-f8ce5200cf21', 'index', NULL, NULL, '', 'page', NULL, 'hBSe1SrjMv-5LVbU', '"last"', NULL, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798587973724, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(16844594876264, 1798501573700, NULL, NULL, NULL, 315360000000, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798587974102, 1, 'host:25184:3:68c16fe8-ec04', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(80736301633902, 1798501573702, NULL, NULL, NULL, 315360000000, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:25184:3:68c16fe8-ec04', NULL, NULL, 'running', NULL, 'saga "parent/child"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(49124473523939, 1798501573706, NULL, NULL, NULL, 315360000000, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:25184:3:68c16fe8-ec04', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(219885203079484, 1798501573703, NULL, NULL, NULL, 315360000000, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:25184:3:68c16fe8-ec04', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(206270272750597, 1798501573705, NULL, NULL, NULL, 315360000000, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:25184:3:68c16fe8-ec04', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(105019513361440, 1798501573712, NULL, NULL, NULL, 315360000000, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:25184:3:68c16fe8-ec04', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(280904771492731, 1798501574131, NULL, 80736301633902, NULL, 315360000000, 0, 0, 'parent/child', 'child', 'parent', NULL, NULL, NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798587974231, 1, 'host:25184:3:68c16fe8-ec04', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(87888640486239, 1798501573696, NULL, NULL, NULL, 315360000000, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:25184:3:68c16fe8-ec04', NULL, 1798501574224, 'completed', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(174276361279071, 1798501573716, NULL, NULL, NULL, 315360000000, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:25184:3:68c16fe8-ec04', NULL, NULL, 'stuck', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(117496542884074, 1798501573713, NULL, NULL, NULL, 315360000000, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798579965688, 2, 'host:25184:9:68c16fe8-ec04', NULL, NULL, 'running', NULL, 'retry of do "charge"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(202954683693257, 1798501573715, NULL, NULL, NULL, 315360000000, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798558556159, 2, 'host:25184:9:68c16fe8-ec04', NULL, NULL, 'compensating', NULL, 'retry of compensate "reserve"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(65916498977613, 1798501574563, NULL, NULL, NULL, 315360000000, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798501574563, 1, 'host:25184:9:68c16fe8-ec04', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(274833881597319, 1798501574602, NULL, NULL, NULL, 315360000000, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798501574602, 1, 'host:25184:9:68c16fe8-ec04', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT);
 INSERT INTO holdfast.holdfast_saga_call VALUES
-	(113388336549509, 1798477632227, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798477632315, NULL),
-	(213363607580424, 1798477632227, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798477632299, NULL),
-	(181038063210911, 1798477632227, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798477632326, NULL),
-	(219916632724452, 1798477632227, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798477632341, NULL),
-	(134984751891147, 1798477632227, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798477632456, NULL),
-	(31801505823288, 1798477632227, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798477632471, NULL),
-	(182096411839526, 1798477632227, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798477632470, NULL),
-	(248856807498459, 1798477632227, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798477632483, NULL),
-	(113388336549509, 1798477632377, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798477632504, NULL),
-	(213363607580424, 1798477632380, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798477632504, NULL),
-	(181038063210911, 1798477632405, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798477632504, NULL),
-	(219916632724452, 1798477632408, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798477632504, NULL),
-	(213363607580424, 1798477632518, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798564032518, 1798477632518, NULL),
-	(219916632724452, 1798477632520, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(134984751891147, 1798477632548, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798477632639, NULL),
-	(182096411839526, 1798477632550, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798477632639, NULL),
-	(41450464979107, 1798477632700, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798477632852, NULL),
-	(270604462722670, 1798477632702, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798477632852, NULL),
-	(248856807498459, 1798477632557, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798477632625}', 1798522076120, NULL, NULL),
-	(31801505823288, 1798477632556, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798477632639, NULL),
-	(41450464979107, 1798477632227, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798477633219}', 1798551688600, 1798477632605, NULL),
-	(44620061544309, 1798477635188, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798477635217, NULL),
-	(44620061544309, 1798477635222, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(270604462722670, 1798477632227, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798477632611, NULL),
-	(182096411839526, 1798477632644, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL),
-	(31801505823288, 1798477632644, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL),
-	(41450464979107, 1798477632853, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798477632853, NULL),
-	(270604462722670, 1798477632853, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798477632853, NULL),
-	(113388336549509, 1798477632520, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, 1798477633050, NULL),
-	(100796215807380, 1798477633082, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798564033082, 1798477633082, NULL);
+	(16844594876264, 1798501573997, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798501574080, NULL),
+	(80736301633902, 1798501573997, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798501574082, NULL),
+	(87888640486239, 1798501573997, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798501574078, NULL),
+	(16844594876264, 1798501574092, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798501574101, NULL),
+	(16844594876264, 1798501574102, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798587974102, 1798501574102, NULL),
+	(219885203079484, 1798501573997, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798501574097, NULL),
+	(49124473523939, 1798501573997, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798501574139, NULL),
+	(80736301633902, 1798501574096, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798501574120, NULL),
+	(80736301633902, 1798501574121, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(206270272750597, 1798501573997, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798501574130, NULL),
+	(49124473523939, 1798501574135, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798501574142, NULL),
+	(49124473523939, 1798501574144, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL),
+	(219885203079484, 1798501574116, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798501574158, NULL),
+	(87888640486239, 1798501574119, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798501574158, NULL),
+	(105019513361440, 1798501573997, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798501574161, NULL),
+	(206270272750597, 1798501574155, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798501574167, NULL),
+	(105019513361440, 1798501574182, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798501574187, NULL),
+	(117496542884074, 1798501573997, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798501574180, NULL),
+	(174276361279071, 1798501573998, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798501574229, NULL),
+	(65916498977613, 1798501574564, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798501574575, NULL),
+	(65916498977613, 1798501574577, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(280904771492731, 1798501574231, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798587974231, 1798501574231, NULL),
+	(202954683693257, 1798501574241, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798501574241, NULL),
+	(174276361279071, 1798501574237, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798501574228, NULL),
+	(202954683693257, 1798501573997, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798501574229}', 1798558556159, 1798501574194, NULL),
+	(174276361279071, 1798501574230, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798501574230, NULL),
+	(105019513361440, 1798501574187, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL),
+	(117496542884074, 1798501574185, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798501574222}', 1798579965688, NULL, NULL),
+	(87888640486239, 1798501574159, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, 1798501574239, NULL),
+	(202954683693257, 1798501574214, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798501574240, NULL);
 INSERT INTO holdfast.holdfast_saga_runner VALUES
 	('checkout', ''),
 	('child', ''),
 	('index', ''),
 	('report', ''),
-	('checkout', 'host:10313:9:936fb48c-1b80'),
-	('child', 'host:10313:9:936fb48c-1b80'),
-	('index', 'host:10313:9:936fb48c-1b80'),
-	('report', 'host:10313:9:936fb48c-1b80');
+	('checkout', 'host:25184:9:68c16fe8-ec04'),
+	('child', 'host:25184:9:68c16fe8-ec04'),
+	('index', 'host:25184:9:68c16fe8-ec04'),
+	('report', 'host:25184:9:68c16fe8-ec04');
 INSERT INTO holdfast.holdfast_saga_schedule VALUES
-	('report', 1798477631938, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:10313:9:936fb48c-1b80","isFunction":true}]', NULL, NULL);
+	('report', 1798501573793, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:25184:9:68c16fe8-ec04","isFunction":true}]', NULL, NULL);
 INSERT INTO holdfast.holdfast_saga_signal VALUES
-	(1798477635295357, 'signalled', 134984751891147, 'checkout', 'approved', '6b10307d-7e8c-40ca-8f40-8a3ae123598c', 'null', 1798477635295, NULL),
-	(1798477635303378, 'cancelled', 31801505823288, 'checkout', '/cancel', '355f5bbd-615e-4ff4-a52e-e8e94085d4b5', NULL, 1798477635303, NULL);
+	(1798501574604407, 'signalled', 206270272750597, 'checkout', 'approved', '20f87f67-f69a-4121-b10e-7d9b319ac52d', 'null', 1798501574604, NULL),
+	(1798501574612206, 'cancelled', 105019513361440, 'checkout', '/cancel', '3c88a30d-33d4-445a-8a6b-64cd869628e1', NULL, 1798501574612, NULL);
 INSERT INTO holdfast.holdfast_schema VALUES
 	(1, 1, 1);
 INSERT INTO public.effect VALUES
 	('request', ''),
-	('sleeping reserve', ''),
 	('completed reserve', ''),
-	('waiting reserve', ''),
+	('sleeping reserve', ''),
 	('parent reserve', ''),
+	('waiting reserve', ''),
 	('signalled reserve', ''),
 	('asking reserve', ''),
 	('cancelled reserve', ''),
 	('retrying reserve', ''),
 	('compensating reserve', ''),
 	('stuck reserve', ''),
+	('asking cook', '["replies","asking~hevgz6h2b","cook"]'),
 	('completed ship', ''),
+	('cancelled cook', '["replies","cancelled~1185aqqckg","cook"]'),
 	('billing handled', ''),
-	('cancelled cook', '["replies","cancelled~b9terh5q0","cook"]'),
-	('asking cook', '["replies","asking~1sjpxq0ox2","cook"]'),
 	('crashed reserve', ''),
-	('given', '{"key":"cbe7e380-f8e0-8d8e-bf5d-a679c592140e","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NDc3NjM1MjYyMDAxXV0","id":"7825488622542424286","token":"1798477634382000"}');
-SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798477629592005, true);
+	('given', '{"key":"2044043d-9f24-8e72-8c16-f8fe91249d8b","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTAxNTc0NTkyMDAxXV0","id":"7825488622542424286","token":"1798501574407000"}');
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798501572639172, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_later_id_seq', 1, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_sequence_seq', 8, true);
 ALTER TABLE ONLY holdfast.holdfast_audit

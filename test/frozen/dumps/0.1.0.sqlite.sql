@@ -3,69 +3,69 @@ BEGIN TRANSACTION;
 CREATE TABLE IF NOT EXISTS "holdfast_schema" (id integer primary key, version integer not null, readable_from integer not null);
 INSERT INTO holdfast_schema VALUES(1,1,1);
 CREATE TABLE IF NOT EXISTS "holdfast_lease" (scope text not null, name text not null, owner text not null, epoch integer not null, until_ms integer not null, ttl_ms integer not null default 10000, heartbeat text, primary key (scope, name)) without rowid;
-INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798477637927,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798477637927,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798477636987,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798477637927,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798477636987,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/checkout','drain',1,1798477637927,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/child','drain',1,1798477637927,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/index','drain',1,1798477637927,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/report','drain',1,1798477637927,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798477637927,600000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:10313:24:936fb48c-1b80',2,1798477648236,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:10313:24:936fb48c-1b80',2,1798477648236,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:10313:24:936fb48c-1b80',2,1798477648236,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:10313:24:936fb48c-1b80',2,1798477648236,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:10313:24:936fb48c-1b80',2,1798477648236,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:10313:24:936fb48c-1b80',2,1798477648236,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:10313:24:936fb48c-1b80',2,1798477648236,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:10313:24:936fb48c-1b80',2,1798477648236,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:10313:24:936fb48c-1b80','host:10313:24:936fb48c-1b80',1,1798477648220,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:10313:25:936fb48c-1b80',2,1798477648268,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:10313:25:936fb48c-1b80',2,1798477648268,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:10313:25:936fb48c-1b80',2,1798477648268,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:10313:25:936fb48c-1b80',2,1798477648268,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:10313:25:936fb48c-1b80',2,1798477648268,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:10313:25:936fb48c-1b80',2,1798477648268,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:10313:25:936fb48c-1b80',2,1798477648268,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:10313:25:936fb48c-1b80',2,1798477648268,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:10313:25:936fb48c-1b80','host:10313:25:936fb48c-1b80',1,1798477648234,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:10313:15:936fb48c-1b80',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:10313:15:936fb48c-1b80',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:10313:15:936fb48c-1b80',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:10313:15:936fb48c-1b80',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:10313:15:936fb48c-1b80',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:10313:15:936fb48c-1b80',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:10313:15:936fb48c-1b80',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:10313:15:936fb48c-1b80',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:10313:26:936fb48c-1b80',2,1798477648273,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:10313:26:936fb48c-1b80',2,1798477648273,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:10313:26:936fb48c-1b80',2,1798477648273,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:10313:26:936fb48c-1b80',2,1798477648273,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:10313:26:936fb48c-1b80',2,1798477648273,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:10313:26:936fb48c-1b80',2,1798477648273,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:10313:26:936fb48c-1b80',2,1798477648273,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:10313:26:936fb48c-1b80',2,1798477648273,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:10313:26:936fb48c-1b80','host:10313:26:936fb48c-1b80',1,1798477648235,10000,NULL);
-INSERT INTO holdfast_lease VALUES('outbox/default/members','host:10313:23:936fb48c-1b80','host:10313:23:936fb48c-1b80',1,1798477648214,10000,NULL);
-INSERT INTO holdfast_lease VALUES('saga-runners/members','host:10313:22:936fb48c-1b80','host:10313:22:936fb48c-1b80',1,1798477648215,10000,'e9964243-55b8-4d77-8d84-8f683a2841d4');
+INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798501575342,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798501575342,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798501575126,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798501575342,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798501575126,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/checkout','drain',1,1798501575342,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/child','drain',1,1798501575342,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/index','drain',1,1798501575342,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/report','drain',1,1798501575342,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798501575342,600000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:25184:24:68c16fe8-ec04',2,1798501585399,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:25184:24:68c16fe8-ec04',2,1798501585399,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:25184:24:68c16fe8-ec04',2,1798501585399,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:25184:24:68c16fe8-ec04',2,1798501585399,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:25184:24:68c16fe8-ec04',2,1798501585399,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:25184:24:68c16fe8-ec04',2,1798501585399,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:25184:24:68c16fe8-ec04',2,1798501585399,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:25184:24:68c16fe8-ec04',2,1798501585399,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:25184:24:68c16fe8-ec04','host:25184:24:68c16fe8-ec04',1,1798501585395,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:25184:25:68c16fe8-ec04',2,1798501585401,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:25184:25:68c16fe8-ec04',2,1798501585401,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:25184:25:68c16fe8-ec04',2,1798501585401,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:25184:25:68c16fe8-ec04',2,1798501585401,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:25184:25:68c16fe8-ec04',2,1798501585401,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:25184:25:68c16fe8-ec04',2,1798501585401,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:25184:25:68c16fe8-ec04',2,1798501585401,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:25184:25:68c16fe8-ec04',2,1798501585401,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:25184:25:68c16fe8-ec04','host:25184:25:68c16fe8-ec04',1,1798501585397,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:25184:15:68c16fe8-ec04',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:25184:15:68c16fe8-ec04',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:25184:15:68c16fe8-ec04',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:25184:15:68c16fe8-ec04',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:25184:15:68c16fe8-ec04',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:25184:15:68c16fe8-ec04',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:25184:15:68c16fe8-ec04',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:25184:15:68c16fe8-ec04',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:25184:26:68c16fe8-ec04',2,1798501585402,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:25184:26:68c16fe8-ec04',2,1798501585402,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:25184:26:68c16fe8-ec04',2,1798501585402,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:25184:26:68c16fe8-ec04',2,1798501585402,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:25184:26:68c16fe8-ec04',2,1798501585402,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:25184:26:68c16fe8-ec04',2,1798501585402,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:25184:26:68c16fe8-ec04',2,1798501585402,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:25184:26:68c16fe8-ec04',2,1798501585402,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:25184:26:68c16fe8-ec04','host:25184:26:68c16fe8-ec04',1,1798501585397,10000,NULL);
+INSERT INTO holdfast_lease VALUES('outbox/default/members','host:25184:23:68c16fe8-ec04','host:25184:23:68c16fe8-ec04',1,1798501585394,10000,NULL);
+INSERT INTO holdfast_lease VALUES('saga-runners/members','host:25184:22:68c16fe8-ec04','host:25184:22:68c16fe8-ec04',1,1798501585394,10000,'966eb4f8-88b9-4d39-a71f-ed4232f88965');
 CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (id text not null, beat integer not null, until_ms integer not null, ttl_ms integer not null, primary key (id, beat));
-INSERT INTO holdfast_heartbeat VALUES('5e0f1d8c-a9f1-455e-a9bc-dec728aaffcd',1,1798477646869,10000);
-INSERT INTO holdfast_heartbeat VALUES('b10e3fcc-6109-489a-b1f7-983cb77c24d0',4,1798477647236,10000);
-INSERT INTO holdfast_heartbeat VALUES('e9964243-55b8-4d77-8d84-8f683a2841d4',4,1798477648215,10000);
+INSERT INTO holdfast_heartbeat VALUES('b369a278-259a-4a6c-9eef-403f54e868c3',1,1798501585105,10000);
+INSERT INTO holdfast_heartbeat VALUES('8b883bd3-c779-490d-a0aa-415a61fe5da5',4,1798501585189,10000);
+INSERT INTO holdfast_heartbeat VALUES('966eb4f8-88b9-4d39-a71f-ed4232f88965',4,1798501585394,10000);
 CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (scope text not null, id text not null, phase text not null, epoch integer not null, result text, recorded_at_ms integer not null, retention_ms integer not null default 604800000, primary key (scope, id, phase)) without rowid;
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798477637633,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798477637615,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~jo1qlndbi/cook:do','tickets',1,NULL,1798477637851,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~1hqqe1xy9g/cook:do','tickets',1,NULL,1798477637858,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798477637061,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~jo1qlndbi','',0,NULL,1798477637857,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~jo1qlndbi','cook/do',0,NULL,1798477637857,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1hqqe1xy9g','',0,NULL,1798477637860,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1hqqe1xy9g','cook/do',0,NULL,1798477637860,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798501575286,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798501575284,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~mt57yxql/cook:do','tickets',1,NULL,1798501575318,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~1rutj4ec2z/cook:do','tickets',1,NULL,1798501575319,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798501575135,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~mt57yxql','',0,NULL,1798501575319,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~mt57yxql','cook/do',0,NULL,1798501575319,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1rutj4ec2z','',0,NULL,1798501575319,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1rutj4ec2z','cook/do',0,NULL,1798501575319,315360000000);
 CREATE TABLE IF NOT EXISTS "holdfast_fence" (resource text primary key, token integer not null, holder text not null) without rowid;
-INSERT INTO holdfast_fence VALUES('import',1798477638086000,'host:10313:21:936fb48c-1b80/1');
+INSERT INTO holdfast_fence VALUES('import',1798501575370000,'host:25184:21:68c16fe8-ec04/1');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   sequence integer primary key autoincrement,
   name text not null,
@@ -79,8 +79,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798477638510,NULL,'e642f3e1-e066-4996-a71d-34b6d84ce3af','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2bd9eeb58-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798477638487001]],"alive":[["berlin",1798477638487001,{"at":"01a2bd9eeb58-0000-berlin","value":"soup"}]]}}',NULL);
-INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798477638510,NULL,'0e11bb12-a470-41e3-a34b-73213726789e','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798501575450,NULL,'1b428749-af9c-4232-a239-2fae1184b84b','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2bf0c2b16-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798501575445001]],"alive":[["berlin",1798501575445001,{"at":"01a2bf0c2b16-0000-berlin","value":"soup"}]]}}',NULL);
+INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798501575450,NULL,'dedfcdd2-d965-469b-86ff-c501f7e0d789','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   id integer primary key autoincrement,
   name text not null,
@@ -93,7 +93,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798564037075,1798477637075,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798587975140,1798501575140,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_parked" (
   name text not null,
   partition_no integer not null,
@@ -135,36 +135,36 @@ CREATE TABLE IF NOT EXISTS "holdfast_dead_letter" (
   cause text not null default '',
   error text
 );
-INSERT INTO holdfast_dead_letter VALUES('d2a038ea-08f0-452f-a83e-ee50d3ab360c','inbox/billing',7,1,0,NULL,0,1798477637648,1798477637063,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+INSERT INTO holdfast_dead_letter VALUES('2d8d916b-bce9-4a07-908e-d131748f580c','inbox/billing',7,1,0,NULL,0,1798501575287,1798501575139,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_attempt" (scope text not null, id text not null, phase text not null, attempts integer not null, started_at_ms integer not null, primary key (scope, id, phase)) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_session" (scope text not null, partition_no integer not null, owner text not null, primary key (scope, partition_no));
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:10313:24:936fb48c-1b80');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:10313:24:936fb48c-1b80');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:10313:24:936fb48c-1b80');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:10313:24:936fb48c-1b80');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:10313:24:936fb48c-1b80');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:10313:24:936fb48c-1b80');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:10313:24:936fb48c-1b80');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:10313:24:936fb48c-1b80');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:10313:25:936fb48c-1b80');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:10313:25:936fb48c-1b80');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:10313:25:936fb48c-1b80');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:10313:25:936fb48c-1b80');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:10313:25:936fb48c-1b80');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:10313:25:936fb48c-1b80');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:10313:25:936fb48c-1b80');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:10313:25:936fb48c-1b80');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:10313:26:936fb48c-1b80');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:10313:26:936fb48c-1b80');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:10313:26:936fb48c-1b80');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:10313:26:936fb48c-1b80');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:10313:26:936fb48c-1b80');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:10313:26:936fb48c-1b80');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:10313:26:936fb48c-1b80');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:10313:26:936fb48c-1b80');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:25184:24:68c16fe8-ec04');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:25184:24:68c16fe8-ec04');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:25184:24:68c16fe8-ec04');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:25184:24:68c16fe8-ec04');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:25184:24:68c16fe8-ec04');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:25184:24:68c16fe8-ec04');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:25184:24:68c16fe8-ec04');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:25184:24:68c16fe8-ec04');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:25184:25:68c16fe8-ec04');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:25184:25:68c16fe8-ec04');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:25184:25:68c16fe8-ec04');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:25184:25:68c16fe8-ec04');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:25184:25:68c16fe8-ec04');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:25184:25:68c16fe8-ec04');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:25184:25:68c16fe8-ec04');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:25184:25:68c16fe8-ec04');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:25184:26:68c16fe8-ec04');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:25184:26:68c16fe8-ec04');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:25184:26:68c16fe8-ec04');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:25184:26:68c16fe8-ec04');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:25184:26:68c16fe8-ec04');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:25184:26:68c16fe8-ec04');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:25184:26:68c16fe8-ec04');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:25184:26:68c16fe8-ec04');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (scope text not null, topic text not null, partition_no integer not null, key_queue text not null, sequence integer not null, attempt integer not null, parked_at_ms integer not null, due_at_ms integer not null, published_at_ms text not null, message_id text not null, message_key text, headers text not null, payload text not null, error text, request text, primary key (message_id, scope, topic));
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798477637327001,2,1798477637324,1798530794197,'1798477637063','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798477637327002,1,1798477637324,1798477637630,'1798477637064','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798501575229001,2,1798501575224,1798562162238,'1798501575139','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798501575229002,1,1798501575224,1798501575284,'1798501575139','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_head" (id integer primary key, next_offset integer not null default 0, broker text) without rowid;
 INSERT INTO holdfast_queue_head VALUES(1,6,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_topic" (topic text primary key, removed integer not null, first_offset integer not null default 0);
@@ -172,33 +172,33 @@ INSERT INTO holdfast_queue_topic VALUES('orders',0,0);
 INSERT INTO holdfast_queue_topic VALUES('tickets',0,0);
 INSERT INTO holdfast_queue_topic VALUES('replies',0,0);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_group" (id integer primary key, topic text not null, group_name text not null, partitions integer not null, unique (topic, group_name));
-INSERT INTO holdfast_queue_group VALUES(3956151974959,'orders','billing',8);
-INSERT INTO holdfast_queue_group VALUES(26249687264034,'replies','sagas',8);
-INSERT INTO holdfast_queue_group VALUES(106857679808703,'tickets','kitchen',8);
-INSERT INTO holdfast_queue_group VALUES(130697112770483,'orders','mail',8);
+INSERT INTO holdfast_queue_group VALUES(16151290865112,'orders','mail',8);
+INSERT INTO holdfast_queue_group VALUES(30375514563501,'replies','sagas',8);
+INSERT INTO holdfast_queue_group VALUES(61190888677499,'orders','billing',8);
+INSERT INTO holdfast_queue_group VALUES(124407538827151,'tickets','kitchen',8);
 CREATE TABLE IF NOT EXISTS "holdfast_consumer" (topic text not null, name text not null, group_name text not null, renames integer not null default 0, deployed_at_ms integer, removed_at_offset integer, primary key (topic, name));
 INSERT INTO holdfast_consumer VALUES('orders','mail','mail',0,NULL,NULL);
 INSERT INTO holdfast_consumer VALUES('orders','billing','billing',0,NULL,NULL);
 INSERT INTO holdfast_consumer VALUES('tickets','kitchen','kitchen',0,NULL,NULL);
 INSERT INTO holdfast_consumer VALUES('replies','sagas','sagas',0,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_message" (log_offset integer not null, published_at_ms integer not null, appended_at_ms integer not null, partition_no smallint not null, has_random_id smallint not null default 0, topic text not null, message_id text not null, message_key text, payload text not null, headers text, primary key (topic, log_offset)) without rowid;
-INSERT INTO holdfast_queue_message VALUES(0,1798477637062,1798477637324,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(1,1798477637063,1798477637324,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(2,1798477637063,1798477637324,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(3,1798477637064,1798477637324,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(4,1798477637783,1798477637843,11,0,'tickets','asking~jo1qlndbi/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~jo1qlndbi","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
-INSERT INTO holdfast_queue_message VALUES(5,1798477637783,1798477637843,15,0,'tickets','cancelled~1hqqe1xy9g/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1hqqe1xy9g","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(0,1798501575139,1798501575224,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(1,1798501575139,1798501575224,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(2,1798501575139,1798501575224,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(3,1798501575139,1798501575224,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(4,1798501575305,1798501575316,11,0,'tickets','asking~mt57yxql/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~mt57yxql","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(5,1798501575305,1798501575316,15,0,'tickets','cancelled~1rutj4ec2z/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1rutj4ec2z","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (group_id integer not null, log_offset integer not null, appended_at_ms integer not null, partition_no integer not null, primary key (group_id, partition_no, log_offset)) without rowid;
-INSERT INTO holdfast_queue_pending VALUES(130697112770483,2,1798477637324,1);
-INSERT INTO holdfast_queue_pending VALUES(130697112770483,3,1798477637324,1);
-INSERT INTO holdfast_queue_pending VALUES(130697112770483,0,1798477637324,5);
-INSERT INTO holdfast_queue_pending VALUES(130697112770483,1,1798477637324,7);
+INSERT INTO holdfast_queue_pending VALUES(16151290865112,2,1798501575224,1);
+INSERT INTO holdfast_queue_pending VALUES(16151290865112,3,1798501575224,1);
+INSERT INTO holdfast_queue_pending VALUES(16151290865112,0,1798501575224,5);
+INSERT INTO holdfast_queue_pending VALUES(16151290865112,1,1798501575224,7);
 CREATE TABLE IF NOT EXISTS "holdfast_two_phase_log" (name text primary key, id text not null, verified text not null default '{}', pruned_before_ms integer not null default 0) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_two_phase" (id text primary key, log text not null, decision text not null, participants text not null, decided_by text not null, begun_at_ms integer not null, decided_at_ms integer not null, finished_at_ms integer, lost_in text, xid integer, retention_ms integer not null default 3600000) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_two_phase_receipt" (log text not null, participant text not null, begun_at_ms integer not null, id text not null, primary key (log, participant, begun_at_ms, id)) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_two_phase_pruned" (log text not null, participant text not null, before_ms integer not null, primary key (log, participant)) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_lock" (name text primary key, token integer not null, entries text not null, changed_ms integer not null) without rowid;
-INSERT INTO holdfast_lock VALUES('import',1798477638086000,'[{"holder":"host:10313:21:936fb48c-1b80/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798477638086);
+INSERT INTO holdfast_lock VALUES('import',1798501575370000,'[{"holder":"host:25184:21:68c16fe8-ec04/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798501575370);
 CREATE TABLE IF NOT EXISTS "holdfast_id_counter" (name text not null, instance integer not null, next_sequence integer not null, primary key (name, instance)) without rowid;
 INSERT INTO holdfast_id_counter VALUES('ids',1,4096);
 CREATE TABLE IF NOT EXISTS "holdfast_saga" (
@@ -206,6 +206,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga" (
   started_at_ms integer not null,
   deadline_at_ms integer,
   parent_incarnation integer,
+  retry_id integer,
   retention_ms integer not null default 2592000000,
   kept_ms integer not null default 0,
   priority integer not null default 0,
@@ -218,7 +219,6 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga" (
   former_debounce_key text,
   input_hash text,
   input text,
-  continues text,
   context text,
   is_erased smallint not null default 0,
   events smallint not null default 0,
@@ -254,25 +254,25 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga" (
     when reason like '%the reply to "%' then '/reply'
     when reason like '%signal "%' then '/signal'
     when reason like '%saga "%' then '/child'
-    when reason like 'sleep "%' or (begun = 0 and due_at_ms > started_at_ms) then '/timer'
+    when reason like 'sleep "%' or (begun + events = 0 and due_at_ms > started_at_ms) then '/timer'
     when flow_key is not null then '/queue'
     else '/runner' end) stored
 );
-INSERT INTO holdfast_saga VALUES(123225774901070,1798477637082,NULL,NULL,315360000000,0,0,'completed','checkout',NULL,NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:10313:16:936fb48c-1b80',NULL,1798477637822,'completed','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL);
-INSERT INTO holdfast_saga VALUES(266462940931343,1798477637082,NULL,NULL,315360000000,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,1798564037690,1,'host:10313:16:936fb48c-1b80',NULL,NULL,'running',NULL,'sleep "wait"');
-INSERT INTO holdfast_saga VALUES(236073506431550,1798477637083,NULL,NULL,315360000000,0,0,'parent','checkout',NULL,NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:10313:16:936fb48c-1b80',NULL,NULL,'running',NULL,'saga "parent/child"');
-INSERT INTO holdfast_saga VALUES(201271467226118,1798477637083,NULL,NULL,315360000000,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:10313:16:936fb48c-1b80',NULL,NULL,'running',NULL,'signal "approved"');
-INSERT INTO holdfast_saga VALUES(168454363529290,1798477637083,NULL,NULL,315360000000,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:10313:16:936fb48c-1b80',NULL,NULL,'running',NULL,'signal "approved"');
-INSERT INTO holdfast_saga VALUES(55485613445166,1798477637083,NULL,NULL,315360000000,0,0,'asking','checkout',NULL,NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:10313:16:936fb48c-1b80',NULL,NULL,'running',NULL,'the reply to "cook"');
-INSERT INTO holdfast_saga VALUES(151613739492532,1798477637084,NULL,NULL,315360000000,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:10313:16:936fb48c-1b80',NULL,NULL,'running',NULL,'the reply to "cook"');
-INSERT INTO holdfast_saga VALUES(235078138353101,1798477637090,NULL,NULL,315360000000,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,1798477638284,2,'host:10313:22:936fb48c-1b80',1,NULL,'running',NULL,'retry of do "charge"');
-INSERT INTO holdfast_saga VALUES(58567234498554,1798477637090,NULL,NULL,315360000000,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,1798477638284,2,'host:10313:22:936fb48c-1b80',1,NULL,'compensating',NULL,'retry of compensate "reserve"');
-INSERT INTO holdfast_saga VALUES(44331038392328,1798477637090,NULL,NULL,315360000000,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:10313:16:936fb48c-1b80',NULL,NULL,'stuck',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}');
-INSERT INTO holdfast_saga VALUES(26045694858211,1798477637090,NULL,NULL,315360000000,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,0,0,0,0,0,0,NULL,NULL,NULL,1798564037090,0,NULL,NULL,NULL,'running',NULL,NULL);
-INSERT INTO holdfast_saga VALUES(247343870509719,1798477637091,NULL,NULL,2592000000,0,0,'14faca82-990e-4605-bccf-eb8b32824e56','index',NULL,NULL,'','page',NULL,'hBSe1SrjMv-5LVbU','"last"',NULL,NULL,0,0,0,0,0,0,NULL,NULL,NULL,1798564037092,0,NULL,NULL,NULL,'running',NULL,NULL);
-INSERT INTO holdfast_saga VALUES(170308868565048,1798477637783,NULL,236073506431550,315360000000,0,0,'parent/child','child','parent',NULL,NULL,NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,1798564037808,1,'host:10313:16:936fb48c-1b80',NULL,NULL,'running',NULL,'sleep "wait"');
-INSERT INTO holdfast_saga VALUES(280974279231328,1798477638393,NULL,NULL,315360000000,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,1798477638393,1,'host:10313:22:936fb48c-1b80',1,NULL,'running',NULL,NULL);
-INSERT INTO holdfast_saga VALUES(49727475650101,1798477638499,NULL,NULL,315360000000,0,0,'new','checkout',NULL,NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,0,0,1,0,0,0,NULL,NULL,NULL,1798477638499,1,'host:10313:22:936fb48c-1b80',1,NULL,'running',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(57328764750972,1798501575142,NULL,NULL,NULL,315360000000,0,0,'completed','checkout',NULL,NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:25184:16:68c16fe8-ec04',NULL,1798501575312,'completed','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL);
+INSERT INTO holdfast_saga VALUES(76530490168739,1798501575145,NULL,NULL,NULL,315360000000,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,0,0,1,0,0,0,NULL,NULL,NULL,1798587975293,1,'host:25184:16:68c16fe8-ec04',NULL,NULL,'running',NULL,'sleep "wait"');
+INSERT INTO holdfast_saga VALUES(181099194245436,1798501575145,NULL,NULL,NULL,315360000000,0,0,'parent','checkout',NULL,NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:25184:16:68c16fe8-ec04',NULL,NULL,'running',NULL,'saga "parent/child"');
+INSERT INTO holdfast_saga VALUES(162591960048254,1798501575146,NULL,NULL,NULL,315360000000,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:25184:16:68c16fe8-ec04',NULL,NULL,'running',NULL,'signal "approved"');
+INSERT INTO holdfast_saga VALUES(237819809704870,1798501575146,NULL,NULL,NULL,315360000000,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:25184:16:68c16fe8-ec04',NULL,NULL,'running',NULL,'signal "approved"');
+INSERT INTO holdfast_saga VALUES(1787454016077,1798501575146,NULL,NULL,NULL,315360000000,0,0,'asking','checkout',NULL,NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:25184:16:68c16fe8-ec04',NULL,NULL,'running',NULL,'the reply to "cook"');
+INSERT INTO holdfast_saga VALUES(180145132025003,1798501575147,NULL,NULL,NULL,315360000000,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:25184:16:68c16fe8-ec04',NULL,NULL,'running',NULL,'the reply to "cook"');
+INSERT INTO holdfast_saga VALUES(14755126099988,1798501575148,NULL,NULL,NULL,315360000000,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,0,0,1,0,0,0,NULL,NULL,NULL,1798544873727,2,'host:25184:22:68c16fe8-ec04',NULL,NULL,'running',NULL,'retry of do "charge"');
+INSERT INTO holdfast_saga VALUES(173411049687313,1798501575148,NULL,NULL,NULL,315360000000,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,0,0,1,0,0,0,NULL,NULL,NULL,1798552377137,2,'host:25184:22:68c16fe8-ec04',NULL,NULL,'compensating',NULL,'retry of compensate "reserve"');
+INSERT INTO holdfast_saga VALUES(105803015292753,1798501575149,NULL,NULL,NULL,315360000000,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:25184:16:68c16fe8-ec04',NULL,NULL,'stuck',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}');
+INSERT INTO holdfast_saga VALUES(81403471323594,1798501575149,NULL,NULL,NULL,315360000000,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,0,0,0,0,0,0,NULL,NULL,NULL,1798587975149,0,NULL,NULL,NULL,'running',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(227571547158142,1798501575152,NULL,NULL,NULL,2592000000,0,0,'a70f6ecf-f21f-4608-889e-4c5c5063285f','index',NULL,NULL,'','page',NULL,'hBSe1SrjMv-5LVbU','"last"',NULL,0,0,0,0,0,0,NULL,NULL,NULL,1798587975153,0,NULL,NULL,NULL,'running',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(279255656211683,1798501575304,NULL,181099194245436,NULL,315360000000,0,0,'parent/child','child','parent',NULL,NULL,NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,0,0,1,0,0,0,NULL,NULL,NULL,1798587975309,1,'host:25184:16:68c16fe8-ec04',NULL,NULL,'running',NULL,'sleep "wait"');
+INSERT INTO holdfast_saga VALUES(88578682915288,1798501575429,NULL,NULL,NULL,315360000000,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,0,0,1,0,0,0,NULL,NULL,NULL,1798501575429,1,'host:25184:22:68c16fe8-ec04',1,NULL,'running',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(189716384471015,1798501575448,NULL,NULL,NULL,315360000000,0,0,'new','checkout',NULL,NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,0,0,1,0,0,0,NULL,NULL,NULL,1798501575448,1,'host:25184:22:68c16fe8-ec04',1,NULL,'running',NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_call" (
   incarnation integer not null,
   began_at_ms integer not null,
@@ -297,36 +297,36 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_call" (
   finished_at_ms integer,
   primary key (incarnation, position)
 ) without rowid;
-INSERT INTO holdfast_saga_call VALUES(44331038392328,1798477637691,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798477637691,NULL);
-INSERT INTO holdfast_saga_call VALUES(44331038392328,1798477637442,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798477637495,NULL);
-INSERT INTO holdfast_saga_call VALUES(44331038392328,1798477637497,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798477637671,NULL);
-INSERT INTO holdfast_saga_call VALUES(55485613445166,1798477637442,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798477637469,NULL);
-INSERT INTO holdfast_saga_call VALUES(55485613445166,1798477637497,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798477637671,NULL);
-INSERT INTO holdfast_saga_call VALUES(55485613445166,1798477637691,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(58567234498554,1798477637691,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798477637691,NULL);
-INSERT INTO holdfast_saga_call VALUES(58567234498554,1798477637442,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798477637808}',1798542289633,1798477637490,NULL);
-INSERT INTO holdfast_saga_call VALUES(58567234498554,1798477637497,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798477637671,NULL);
-INSERT INTO holdfast_saga_call VALUES(123225774901070,1798477637442,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798477637444,NULL);
-INSERT INTO holdfast_saga_call VALUES(123225774901070,1798477637497,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798477637671,NULL);
-INSERT INTO holdfast_saga_call VALUES(123225774901070,1798477637691,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,1798477637798,NULL);
-INSERT INTO holdfast_saga_call VALUES(151613739492532,1798477637442,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798477637470,NULL);
-INSERT INTO holdfast_saga_call VALUES(151613739492532,1798477637497,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798477637671,NULL);
-INSERT INTO holdfast_saga_call VALUES(151613739492532,1798477637691,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(168454363529290,1798477637442,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798477637468,NULL);
-INSERT INTO holdfast_saga_call VALUES(168454363529290,1798477637497,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798477637671,NULL);
-INSERT INTO holdfast_saga_call VALUES(170308868565048,1798477637808,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798564037808,1798477637808,NULL);
-INSERT INTO holdfast_saga_call VALUES(201271467226118,1798477637442,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798477637467,NULL);
-INSERT INTO holdfast_saga_call VALUES(201271467226118,1798477637497,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798477637671,NULL);
-INSERT INTO holdfast_saga_call VALUES(235078138353101,1798477637442,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798477637485,NULL);
-INSERT INTO holdfast_saga_call VALUES(235078138353101,1798477637497,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798477637671}',1798534701061,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(236073506431550,1798477637442,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798477637453,NULL);
-INSERT INTO holdfast_saga_call VALUES(236073506431550,1798477637497,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798477637671,NULL);
-INSERT INTO holdfast_saga_call VALUES(236073506431550,1798477637691,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(266462940931343,1798477637442,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798477637452,NULL);
-INSERT INTO holdfast_saga_call VALUES(266462940931343,1798477637497,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798477637671,NULL);
-INSERT INTO holdfast_saga_call VALUES(266462940931343,1798477637690,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798564037690,1798477637690,NULL);
-INSERT INTO holdfast_saga_call VALUES(280974279231328,1798477638403,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798477638448,NULL);
-INSERT INTO holdfast_saga_call VALUES(280974279231328,1798477638466,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(1787454016077,1798501575254,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798501575262,NULL);
+INSERT INTO holdfast_saga_call VALUES(1787454016077,1798501575270,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798501575292,NULL);
+INSERT INTO holdfast_saga_call VALUES(1787454016077,1798501575294,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(14755126099988,1798501575254,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798501575265,NULL);
+INSERT INTO holdfast_saga_call VALUES(14755126099988,1798501575270,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798501575291}',1798544873727,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(57328764750972,1798501575254,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798501575255,NULL);
+INSERT INTO holdfast_saga_call VALUES(57328764750972,1798501575270,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798501575292,NULL);
+INSERT INTO holdfast_saga_call VALUES(57328764750972,1798501575294,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,1798501575307,NULL);
+INSERT INTO holdfast_saga_call VALUES(76530490168739,1798501575254,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798501575257,NULL);
+INSERT INTO holdfast_saga_call VALUES(76530490168739,1798501575270,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798501575292,NULL);
+INSERT INTO holdfast_saga_call VALUES(76530490168739,1798501575293,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798587975293,1798501575293,NULL);
+INSERT INTO holdfast_saga_call VALUES(88578682915288,1798501575430,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798501575434,NULL);
+INSERT INTO holdfast_saga_call VALUES(88578682915288,1798501575435,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(105803015292753,1798501575294,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798501575294,NULL);
+INSERT INTO holdfast_saga_call VALUES(105803015292753,1798501575254,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798501575267,NULL);
+INSERT INTO holdfast_saga_call VALUES(105803015292753,1798501575270,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798501575292,NULL);
+INSERT INTO holdfast_saga_call VALUES(162591960048254,1798501575254,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798501575260,NULL);
+INSERT INTO holdfast_saga_call VALUES(162591960048254,1798501575270,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798501575292,NULL);
+INSERT INTO holdfast_saga_call VALUES(173411049687313,1798501575294,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798501575294,NULL);
+INSERT INTO holdfast_saga_call VALUES(173411049687313,1798501575254,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798501575309}',1798552377137,1798501575266,NULL);
+INSERT INTO holdfast_saga_call VALUES(173411049687313,1798501575270,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798501575292,NULL);
+INSERT INTO holdfast_saga_call VALUES(180145132025003,1798501575254,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798501575263,NULL);
+INSERT INTO holdfast_saga_call VALUES(180145132025003,1798501575270,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798501575292,NULL);
+INSERT INTO holdfast_saga_call VALUES(180145132025003,1798501575294,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(181099194245436,1798501575254,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798501575259,NULL);
+INSERT INTO holdfast_saga_call VALUES(181099194245436,1798501575270,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798501575292,NULL);
+INSERT INTO holdfast_saga_call VALUES(181099194245436,1798501575294,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(237819809704870,1798501575254,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798501575261,NULL);
+INSERT INTO holdfast_saga_call VALUES(237819809704870,1798501575270,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798501575292,NULL);
+INSERT INTO holdfast_saga_call VALUES(279255656211683,1798501575309,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798587975309,1798501575309,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_signal" (
   number integer primary key,
   saga_id text not null,
@@ -339,19 +339,19 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_signal" (
   refusal text,
   unique (incarnation, name, id)
 );
-INSERT INTO holdfast_saga_signal VALUES(1,'signalled',168454363529290,'checkout','approved','96566669-f7b0-460d-aa83-da8922d0cce1','null',1798477638502,NULL);
-INSERT INTO holdfast_saga_signal VALUES(2,'cancelled',151613739492532,'checkout','/cancel','a568d9ce-f622-4236-aa77-afbafe57737d',NULL,1798477638503,NULL);
+INSERT INTO holdfast_saga_signal VALUES(1,'signalled',237819809704870,'checkout','approved','6c61a8aa-93ec-4431-a537-49eabd05b8f9','null',1798501575449,NULL);
+INSERT INTO holdfast_saga_signal VALUES(2,'cancelled',180145132025003,'checkout','/cancel','dd7e9ca0-7afb-4ff8-90f2-002f4afe2bf0',NULL,1798501575449,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_schedule" (name text primary key, last_tick_ms integer not null, cron text not null, timezone text not null, saga_name text not null default '', runners text not null default '[]', run_id text, requested_at_ms integer) without rowid;
-INSERT INTO holdfast_saga_schedule VALUES('report',1798477637151,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:10313:22:936fb48c-1b80","isFunction":true}]',NULL,NULL);
+INSERT INTO holdfast_saga_schedule VALUES('report',1798501575175,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:25184:22:68c16fe8-ec04","isFunction":true}]',NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_runner" (name text not null, owner text not null, primary key (name, owner)) without rowid;
 INSERT INTO holdfast_saga_runner VALUES('checkout','');
 INSERT INTO holdfast_saga_runner VALUES('child','');
 INSERT INTO holdfast_saga_runner VALUES('index','');
 INSERT INTO holdfast_saga_runner VALUES('report','');
-INSERT INTO holdfast_saga_runner VALUES('checkout','host:10313:22:936fb48c-1b80');
-INSERT INTO holdfast_saga_runner VALUES('child','host:10313:22:936fb48c-1b80');
-INSERT INTO holdfast_saga_runner VALUES('index','host:10313:22:936fb48c-1b80');
-INSERT INTO holdfast_saga_runner VALUES('report','host:10313:22:936fb48c-1b80');
+INSERT INTO holdfast_saga_runner VALUES('checkout','host:25184:22:68c16fe8-ec04');
+INSERT INTO holdfast_saga_runner VALUES('child','host:25184:22:68c16fe8-ec04');
+INSERT INTO holdfast_saga_runner VALUES('index','host:25184:22:68c16fe8-ec04');
+INSERT INTO holdfast_saga_runner VALUES('report','host:25184:22:68c16fe8-ec04');
 CREATE TABLE IF NOT EXISTS "holdfast_saga_flow" (flow_key text primary key, window_at_ms integer not null, window_ms integer not null, used integer not null) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_saga_request" (
   number integer primary key,
@@ -376,7 +376,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_record" (
   retention_ms integer not null default 0,
   primary key (collection, record_key)
 );
-INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin",1798477638487001]]','[["berlin",1798477638487001,{"at":"01a2bd9eeb58-0000-berlin","value":"soup"}]]',0,20686664205384,208104884432452,1798477638487,0);
+INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin",1798501575445001]]','[["berlin",1798501575445001,{"at":"01a2bf0c2b16-0000-berlin","value":"soup"}]]',0,20686664205384,22426292928276,1798501575446,0);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_member" (
   replica text primary key,
   is_self integer not null default 0,
@@ -402,7 +402,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_conflict" (
 CREATE TABLE IF NOT EXISTS "holdfast_replica_ack" (change_id text not null, replica text not null, at_ms integer not null, primary key (change_id, replica)) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_audit" (id text primary key, at_ms integer not null, actor text not null, action_name text not null, target text not null, state text not null, totals text not null, results text not null, progress text, selection text, sent text);
 CREATE TABLE IF NOT EXISTS "holdfast_history" (slot integer primary key, minute_no integer not null, handled integer not null, failed integer not null, longest_wait integer not null);
-INSERT INTO holdfast_history VALUES(1027,29974627,0,0,0);
+INSERT INTO holdfast_history VALUES(1426,29975026,0,0,0);
 CREATE TABLE IF NOT EXISTS "holdfast_placement" (subject text primary key, value text not null) without rowid;
 CREATE TABLE effect (what text, detail text);
 INSERT INTO effect VALUES('request','');
@@ -418,10 +418,10 @@ INSERT INTO effect VALUES('compensating reserve','');
 INSERT INTO effect VALUES('stuck reserve','');
 INSERT INTO effect VALUES('billing handled','');
 INSERT INTO effect VALUES('completed ship','');
-INSERT INTO effect VALUES('asking cook','["replies","asking~jo1qlndbi","cook"]');
-INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~1hqqe1xy9g","cook"]');
+INSERT INTO effect VALUES('asking cook','["replies","asking~mt57yxql","cook"]');
+INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~1rutj4ec2z","cook"]');
 INSERT INTO effect VALUES('crashed reserve','');
-INSERT INTO effect VALUES('given','{"key":"d0d004d0-eab5-8084-a02b-9b59904e0ddd","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NDc3NjM4NDg3MDAxXV0","id":"7825488622542424286","token":"1798477638086000"}');
+INSERT INTO effect VALUES('given','{"key":"fbd11635-6695-8da6-a4e2-59e91312fe23","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTAxNTc1NDQ1MDAxXV0","id":"7825488622542424286","token":"1798501575370000"}');
 DELETE FROM sqlite_sequence;
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox',8);
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox_later',1);

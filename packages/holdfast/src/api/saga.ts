@@ -30,7 +30,10 @@ import type { AnyHoldfast, Internals, WorkDefinition } from './internals.ts'
 import { INTERNALS, WORK } from './internals.ts'
 
 export interface SagaOptions<Input> {
-  /** Cancels a saga that has neither ended nor reached its pivot within this time. Default: no limit. */
+  /**
+   * A saga fails with SAGA_TIMEOUT, and compensates, if it has neither ended nor reached its pivot this long after it
+   * was due. Time spent waiting for a worker or a limit counts. Default: no limit.
+   */
   readonly timeoutMs?: number
   /**
    * An ended saga is deleted after this time, and its id is free again. Each start stores the value. Pass `false`

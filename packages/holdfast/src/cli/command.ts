@@ -13,7 +13,8 @@ export const EXIT = {
 } as const
 
 export interface OptionSpec {
-  readonly type: 'string' | 'boolean'
+  /** A `list` option can be given several times. */
+  readonly type: 'string' | 'boolean' | 'list'
   /** The placeholder for a string value in the help, such as `AGE` in `--older-than AGE`. */
   readonly value?: string
   readonly summary: string
@@ -48,7 +49,7 @@ interface Example {
 
 /** The parsed arguments of a command, with its output streams and environment. */
 export interface Invocation {
-  readonly values: Readonly<Record<string, string | boolean | undefined>>
+  readonly values: Readonly<Record<string, string | boolean | readonly string[] | undefined>>
   readonly positionals: readonly string[]
   readonly io: Io
 }
@@ -64,6 +65,11 @@ export interface Report {
 export function textValue(invocation: Invocation, name: string): string | undefined {
   const value = invocation.values[name]
   return typeof value === 'string' ? value : undefined
+}
+
+export function listValue(invocation: Invocation, name: string): readonly string[] | undefined {
+  const value = invocation.values[name]
+  return Array.isArray(value) ? value : undefined
 }
 
 export function hasFlag(invocation: Invocation, name: string): boolean {

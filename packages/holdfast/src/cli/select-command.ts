@@ -38,7 +38,7 @@ export async function selectCommand(
   io: Io,
   { sections, importTools }: CommandSources,
 ): Promise<Selected | { readonly exitCode: number }> {
-  const values: Record<string, string | boolean> = {}
+  const values: Record<string, string | boolean | string[]> = {}
   const root = createRoot(io)
   let current = root
   let selected: Selected | undefined
@@ -51,7 +51,8 @@ export async function selectCommand(
         // Commander accepts any word as a value, so `purge --topic --dry-run` would not be a dry run.
         if (value !== undefined && /^-./.test(value) && !argv.includes(`--${name}=${value}`))
           parser.error(`--${name} needs a value; write a value that begins with "-" as --${name}=-1`)
-        values[name] = value ?? true
+        values[name] =
+          spec.type === 'list' ? [...((values[name] ?? []) as string[]), String(value)] : (value ?? true)
       })
     }
   }

@@ -12,7 +12,6 @@ import {
   storedName,
   valueThat,
 } from '../../core/validation/option-schemas.ts'
-import { SAGA_ID_LENGTH_MAX } from '../../workflows/saga/journal/rows.ts'
 import { encodeSagaValue } from '../../workflows/saga/journal/value.ts'
 import { isReply } from '../../workflows/saga/message-step.ts'
 import type {
@@ -129,6 +128,7 @@ const signalName = valueThat(
   (text) => v.is(storedName(600), text) && !isReply(text),
 )
 
+const acceptRepeats = v.optional(v.array(name, 'must be a list of names of calls'))
 const failing = { ids, source: field, topic: field, key: field, all }
 
 const ACTION_ENTRIES: Readonly<Record<ActionName, readonly [filter: Entries, others?: Entries]>> = {
@@ -144,14 +144,17 @@ const ACTION_ENTRIES: Readonly<Record<ActionName, readonly [filter: Entries, oth
   'sessions.end': [{ ids }],
   'fences.reset': [{ ids }],
   'two-phase.forget': [{ ids }],
-  'sagas.fork': [
-    { ...SAGAS, all },
-    { from: v.optional(name), newId: v.optional(storedName(SAGA_ID_LENGTH_MAX)) },
-  ],
   'dead-letters.retry': [{ ...DEAD_LETTERS, all }],
   'dead-letters.purge': [{ ...DEAD_LETTERS, all }],
-  'sagas.retry': [{ ...SAGAS, all }],
-  'sagas.skip': [{ ...SAGAS, all }, { result: anything }],
+  'sagas.retry': [
+    { ...SAGAS, all },
+    { from: field, acceptRepeats },
+  ],
+  'sagas.skip': [
+    { ...SAGAS, all },
+    { step: field, result: anything, acceptRepeats },
+  ],
+  'sagas.abandon': [{ ...SAGAS, all }],
   'sagas.compensate': [{ ...SAGAS, all }],
   'sagas.cancel': [{ ...SAGAS, all }],
   'sagas.signal': [
@@ -184,6 +187,9 @@ export function parseRequest(call: string, given: ActionRequest): ActionRequest 
       filter.messageKey !== undefined ||
       'topic needs messageKey',
     filter.all === undefined || fields.length === 1 || '{ all: true } cannot be combined with other fields',
+    !(given as { acceptRepeats?: unknown[] }).acceptRepeats?.length ||
+      filter.ids !== undefined ||
+      'repeats can be accepted only for sagas that are selected by their ids',
   )
   if ('payload' in request) encodeSagaValue('the payload', request.payload)
   if ('result' in request) encodeSagaValue('the result', request.result)

@@ -52,7 +52,7 @@ export const ACTIONS = [
   'sagas.compensate',
   'sagas.cancel',
   'sagas.signal',
-  'sagas.fork',
+  'sagas.abandon',
   'sagas.purge',
   'data.erase',
   'workers.pause',

@@ -12,7 +12,7 @@ export const eraseCommand: Command = {
     ...STORE_OPTIONS,
     'message-key': { type: 'string', value: 'KEY', summary: 'the finished events with this key' },
     topic: { type: 'string', value: 'NAME', summary: 'with --message-key: only in this topic' },
-    'saga-id': { type: 'string', value: 'ID', summary: 'this saga, with its children, forks and messages' },
+    'saga-id': { type: 'string', value: 'ID', summary: 'this saga, with its children and messages' },
     'saga-key': { type: 'string', value: 'KEY', summary: 'each saga whose option `key` returned this' },
     'once-scope': { type: 'string', value: 'SCOPE', summary: 'the results of `once` and `idempotent`' },
     'dry-run': DRY_RUN,

@@ -1,6 +1,5 @@
 import { findSagas } from '../../admin/api/actions/named-sagas.ts'
 import type { ActionRequest } from '../../admin/api/model/actions.ts'
-import type { SagaAction } from '../../admin/api/model/sagas.ts'
 import { exactReader } from '../../admin/api/paging/reader.ts'
 import { readSagaDetails } from '../../admin/api/queries/saga-details.ts'
 import { groupSagas, listSagas } from '../../admin/api/queries/sagas.ts'
@@ -10,7 +9,15 @@ import { printable } from '../../core/text/printable.ts'
 import { checkUpgrade } from '../../workflows/saga/admin/check-upgrade.ts'
 import { actorOf } from '../actor.ts'
 import { usageError } from '../cli-error.ts'
-import { type Command, EXIT, hasFlag, type Invocation, type Report, textValue } from '../command.ts'
+import {
+  type Command,
+  EXIT,
+  hasFlag,
+  type Invocation,
+  listValue,
+  type Report,
+  textValue,
+} from '../command.ts'
 import { printCauses } from '../error-text.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
 import {
@@ -20,6 +27,7 @@ import {
   readBulkFilter,
   readSagaFilter,
   SAGA_FILTERS,
+  type SagaCommand,
 } from '../sagas/filters.ts'
 import { printSagaCounts, printSagaList } from '../sagas/list.ts'
 import { loadSagas } from '../sagas/load-module.ts'
@@ -115,8 +123,8 @@ const signalCommand: Command = {
 
 const cancel = bulkCommand({
   name: 'sagas cancel',
-  summary: 'stop sagas and compensate their steps, unless they have passed their pivot',
-  action: 'sagas.cancel',
+  summary: 'stop sagas and compensate their steps, unless they have begun their pivot',
+  request: () => ({ action: 'sagas.cancel' }),
   done: 'requested the cancellation of',
   examples: [
     { line: 'holdfast sagas cancel order-17', does: 'cancel one saga' },
@@ -127,14 +135,38 @@ const cancel = bulkCommand({
   ],
 })
 
+const ACCEPT_REPEAT = {
+  type: 'list',
+  value: 'STEP',
+  summary: 'let this step take effect a second time; needs an id, and can be repeated',
+} as const
+
 const retry = bulkCommand({
   name: 'sagas retry',
   summary: 'retry stuck and failed sagas, after you have fixed the cause',
-  action: 'sagas.retry',
+  description: `A saga keeps its id and its signals. If it has a call that is still being retried, that call is tried now.
+The calls after one that runs again are dropped. If one of them has an effect, the retry is refused and names it.`,
+  options: {
+    from: {
+      type: 'string',
+      value: 'STEP',
+      summary: 'the first step to run again; default: the first that was compensated or has failed',
+    },
+    'accept-repeat': ACCEPT_REPEAT,
+  },
+  request: (invocation) => ({
+    action: 'sagas.retry',
+    from: textValue(invocation, 'from'),
+    acceptRepeats: listValue(invocation, 'accept-repeat'),
+  }),
   done: 'requested a retry of',
   examples: [
     { line: 'holdfast sagas retry order-17', does: 'retry one saga' },
     { line: 'holdfast sagas retry --all --dry-run', does: 'list the sagas that would be retried' },
+    {
+      line: 'holdfast sagas retry order-17 --from label --accept-repeat label',
+      does: 'keep the steps before "label", and print a second label',
+    },
   ],
 })
 
@@ -145,13 +177,16 @@ const NAME_EFFECTS = {
 
 const skipStepCommand: Command = {
   name: 'sagas skip-step',
-  summary: 'mark the failed call of a stuck saga as done, and resume the saga',
-  description: 'The step, compensation or confirm does not run again, so do its work by hand first.',
+  summary: 'mark a failing call as done, and resume its saga',
+  description: `The step, compensation or confirm does not run again, so do its work by hand first.
+To correct the result of a skipped step, skip it again.`,
   positionals: ['ID'],
   options: {
     ...STORE_OPTIONS,
     'dry-run': NAME_EFFECTS,
     result: { type: 'string', value: 'JSON', summary: 'the result to record for the skipped step' },
+    step: { type: 'string', value: 'STEP', summary: 'the call to skip or correct, if there are several' },
+    'accept-repeat': ACCEPT_REPEAT,
   },
   examples: [
     { line: 'holdfast sagas skip-step order-17', does: 'resume after you have made the refund by hand' },
@@ -159,7 +194,12 @@ const skipStepCommand: Command = {
   run: (invocation) => {
     const text = textValue(invocation, 'result')
     const result = text === undefined ? undefined : parseJson(text)
-    return actOnOneSaga(invocation, { action: 'sagas.skip', result }, 'skipped the failed call')
+    const [step, acceptRepeats] = [textValue(invocation, 'step'), listValue(invocation, 'accept-repeat')]
+    return actOnOneSaga(
+      invocation,
+      { action: 'sagas.skip', step, result, acceptRepeats },
+      'skipped the failed call',
+    )
   },
 }
 
@@ -175,39 +215,15 @@ const forceCompensateCommand: Command = {
   run: (invocation) => actOnOneSaga(invocation, { action: 'sagas.compensate' }, 'compensation requested'),
 }
 
-const forkCommand: Command = {
-  name: 'sagas fork',
-  summary: 'continue an ended or stuck saga as a new saga, starting at a chosen step',
+const abandonCommand: Command = {
+  name: 'sagas abandon',
+  summary: 'end a saga and its children at once, without compensating them',
+  description:
+    'This needs neither a worker nor the code of the saga. All effects stay, so reverse them by hand.',
   positionals: ['ID'],
-  options: {
-    ...STORE_OPTIONS,
-    'dry-run': NAME_EFFECTS,
-    from: {
-      type: 'string',
-      value: 'STEP',
-      summary: 'the first step to run again; default: only compensated steps',
-    },
-    to: {
-      type: 'string',
-      value: 'ID',
-      summary: 'the id of the new saga; default: the old id, followed by "/fork-" and a suffix',
-    },
-  },
-  examples: [
-    {
-      line: 'holdfast sagas fork order-17 --from charge',
-      does: 'keep the steps before "charge", and run the others again',
-    },
-  ],
-  async run(invocation) {
-    const from = textValue(invocation, 'from')
-
-    const newId =
-      textValue(invocation, 'to') ?? `${invocation.positionals[0]}/fork-${Date.now().toString(36)}`
-    const report = await actOnOneSaga(invocation, { action: 'sagas.fork', from, newId }, 'forked')
-    if (hasFlag(invocation, 'dry-run')) return report
-    return { exitCode: EXIT.ok, text: [`started ${newId}`], data: { id: newId } }
-  },
+  options: { ...STORE_OPTIONS, 'dry-run': NAME_EFFECTS },
+  examples: [{ line: 'holdfast sagas abandon order-17 --dry-run', does: 'list the effects that would stay' }],
+  run: (invocation) => actOnOneSaga(invocation, { action: 'sagas.abandon' }, 'abandoned'),
 }
 
 const purgeCommand: Command = {
@@ -226,7 +242,7 @@ const purgeCommand: Command = {
     const filter = readBulkFilter(invocation)
     return withAdmin(invocation, async (admin) => {
       const dryRun = hasFlag(invocation, 'dry-run')
-      const { length: count } = (await changeSagas(invocation, admin, 'sagas.purge', filter)).ids
+      const { length: count } = (await changeSagas(invocation, admin, { action: 'sagas.purge' }, filter)).ids
       const text = describeChange(invocation, 'removed', count, 'saga')
       return { exitCode: EXIT.ok, text: [text], data: { count, dryRun } }
     })
@@ -278,24 +294,25 @@ export const sagaCommands: readonly Command[] = [
   retry,
   skipStepCommand,
   forceCompensateCommand,
-  forkCommand,
+  abandonCommand,
   purgeCommand,
   checkUpgradeCommand,
 ]
 
-function actOnOneSaga(
-  invocation: Invocation,
-  request: { readonly action: SagaAction; readonly [value: string]: unknown },
-  done: string,
-): Promise<Report> {
+function actOnOneSaga(invocation: Invocation, request: SagaCommand, done: string): Promise<Report> {
   const id = invocation.positionals[0] as string
   const filter = { ids: [id] }
   return withAdmin(invocation, async (admin, store) => {
     await checkSelectedIds(store, request.action, filter)
-    const { warnings = [] } = await admin.run({ ...request, filter } as ActionRequest, {
+    const {
+      warnings = [],
+      skipped: [refused],
+    } = await admin.run({ ...request, filter } as ActionRequest, {
       actor: actorOf(invocation),
       dryRun: true,
     })
+    if (refused !== undefined)
+      throw new HoldfastError('SAGA_STATE', { reason: `saga "${id}" ${refused.reason}` })
     if (hasFlag(invocation, 'dry-run'))
       return {
         exitCode: EXIT.ok,
@@ -313,23 +330,25 @@ function actOnOneSaga(
 }
 
 function bulkCommand({
-  action,
+  request,
   done,
+  options,
   ...about
-}: Pick<Command, 'name' | 'summary' | 'examples'> & {
-  readonly action: 'sagas.cancel' | 'sagas.retry'
+}: Pick<Command, 'name' | 'summary' | 'description' | 'examples'> & {
+  readonly options?: Command['options']
   readonly done: string
+  request(invocation: Invocation): SagaCommand
 }): Command {
   return {
     ...about,
     positionals: ['ID...?'],
-    options: BULK,
+    options: { ...BULK, ...options },
     run(invocation) {
       const filter = readBulkFilter(invocation)
       const dryRun = hasFlag(invocation, 'dry-run')
       return withAdmin(invocation, async (admin, store) => {
-        await checkSelectedIds(store, action, filter)
-        const report = await changeSagas(invocation, admin, action, filter)
+        await checkSelectedIds(store, request(invocation).action, filter)
+        const report = await changeSagas(invocation, admin, request(invocation), filter)
         const { ids, skipped, warnings } = report
         const sample = dryRun && ids.length > 0 ? `: ${ids.slice(0, 20).join(', ')}` : ''
         const text = [

@@ -1,5 +1,6 @@
 import { findSagas } from '../../admin/api/actions/named-sagas.ts'
 import { SAGA_STATES } from '../../admin/api/actions/targets.ts'
+import type { ActionRequest } from '../../admin/api/model/actions.ts'
 import type { SagaAction, SagaSelection } from '../../admin/api/model/sagas.ts'
 import type { Admin } from '../../admin/api/model.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
@@ -42,11 +43,21 @@ export const BULK: Readonly<Record<string, OptionSpec>> = {
   'dry-run': { type: 'boolean', summary: 'report the selection, and change nothing' },
 }
 
-type BulkAction = 'sagas.cancel' | 'sagas.retry' | 'sagas.purge'
-
 /** Applies the action to the selected sagas. */
-export function changeSagas(invocation: Invocation, admin: Admin, action: BulkAction, filter: SagaSelection) {
-  return runAs(invocation, admin, { action, filter: hasFlag(invocation, 'all') ? { all: true } : filter })
+export function changeSagas(
+  invocation: Invocation,
+  admin: Admin,
+  request: SagaCommand,
+  filter: SagaSelection,
+) {
+  const selected = hasFlag(invocation, 'all') ? { all: true } : filter
+  return runAs(invocation, admin, { ...request, filter: selected } as ActionRequest)
+}
+
+/** A request without its filter. */
+export interface SagaCommand {
+  readonly action: SagaAction
+  readonly [value: string]: unknown
 }
 
 /**
@@ -60,11 +71,8 @@ export async function checkSelectedIds(
   { ids }: SagaSelection,
 ): Promise<void> {
   if (ids === undefined) return
-  for (const { id, state, status } of await findSagas(store, ids)) {
-    // A running saga can be forked only while it waits for matching code.
-    const states = SAGA_STATES[action].filter(
-      (one) => action !== 'sagas.fork' || one !== 'running' || status.endsWith('/code'),
-    )
+  const states = SAGA_STATES[action]
+  for (const { id, state } of await findSagas(store, ids)) {
     if (!states.includes(state))
       throw new HoldfastError('SAGA_STATE', {
         reason: `saga "${id}" is ${state}, not ${states.join(' or ')}`,

@@ -632,15 +632,24 @@ const sagaErrors = {
     outcome: 'not-applied',
     message: (d: { readonly sagaId: string; readonly error: ErrorRecord }) =>
       `saga "${d.sagaId}" failed and was compensated: ${d.error.headline}`,
-    cause: 'The saga function threw `error`, and its completed steps were compensated.',
+    cause: 'The saga function threw `error` or timed out, and its completed steps were compensated.',
     remedy: 'Fix the cause, then run `holdfast sagas retry`.',
   },
   SAGA_CANCELLED: {
     outcome: 'not-applied',
     message: (d: { readonly sagaId: string; readonly reason: string }) =>
       d.reason.startsWith('saga "') ? d.reason : `saga "${d.sagaId}": ${d.reason}`,
-    cause: 'The saga was cancelled or timed out.',
-    remedy: 'No action is needed. The completed steps are compensated.',
+    cause: 'Somebody has cancelled the saga. If an operator has abandoned it, the outcome is `unknown`.',
+    remedy: 'No action is needed. The completed steps are compensated, unless the saga was abandoned.',
+  },
+  SAGA_TIMEOUT: {
+    outcome: 'not-applied',
+    message: (d: { readonly lastError: string | undefined }) =>
+      `the saga did not end within its timeoutMs${d.lastError === undefined ? '' : `; before that, ${d.lastError}`}`,
+    cause:
+      'The time limit of a saga has passed. Time spent waiting counts. `result` reports this as the error of SAGA_FAILED.',
+    remedy:
+      'Fix the last error, or raise `timeoutMs` or the limits that made it wait. Then run `holdfast sagas retry`.',
   },
   SAGA_STUCK: {
     outcome: 'unknown',

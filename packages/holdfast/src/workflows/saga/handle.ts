@@ -9,8 +9,8 @@ import { refuseNesting } from '../../store/orm/application-tx.ts'
 import { callIn } from '../../store/orm/call-in.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { AnyTransaction, Store, Transaction } from '../../store/store.ts'
-import { ERASED_REASON, type SagaEnd, type SagaState } from './journal/rows.ts'
-import { insertSignal, isSaga, requestCancel } from './journal/signals.ts'
+import { ABANDONED, ERASED_REASON, type SagaEnd, type SagaState } from './journal/rows.ts'
+import { cancelIfPossible, insertSignal, isSaga } from './journal/signals.ts'
 import { encodeSagaValue } from './journal/value.ts'
 import { awaitResult } from './results.ts'
 
@@ -18,7 +18,7 @@ export interface SagaHandle<Output = unknown, Tx = AnyTransaction> {
   readonly id: string
   /**
    * Waits for the saga to end, in whichever process it runs, and returns its output.
-   * @throws SAGA_FAILED or SAGA_CANCELLED after the saga has compensated
+   * @throws SAGA_FAILED after an error or a time-out, and SAGA_CANCELLED after a cancellation. The saga has compensated.
    * @throws SAGA_STUCK if the saga needs an operator
    * @throws SAGA_NOT_FOUND if the saga does not exist or its start has not committed yet
    * @throws STORE_UNAVAILABLE or TRANSACTION_TIMEOUT after 30 s without an answer from the database. The saga
@@ -39,8 +39,12 @@ export interface SagaHandle<Output = unknown, Tx = AnyTransaction> {
    */
   state(): Promise<SagaState>
   /**
-   * Asks the saga to stop and compensate. A saga that has passed its pivot ignores the request. Returns false
-   * if the saga has already ended.
+   * Makes the saga stop and compensate. Returns false, and does nothing, if the saga has ended or reached its point
+   * of no return: it has begun its pivot or a confirmation. After true, the saga neither begins its pivot nor completes.
+   *
+   * With `tx`, the request counts from the commit. While `tx` is open, the saga can still pass that point, although
+   * the call has returned true. So write "cancelled" to your own tables in a compensation, and not in `tx`.
+   * @throws SAGA_NOT_FOUND if the saga does not exist
    * @example
    * ```ts
    * await checkout.get(`checkout-${order.id}`).cancel()
@@ -91,7 +95,7 @@ export function sagaHandle<Output>(
     async function inNewTransaction(): Promise<boolean> {
       const work = prepare()
       refuseNesting(subject, store)
-      return store.transaction((tx) => apply(tx, work))
+      return store.transaction((tx) => apply(tx, work), { isolation: 'read-committed' })
     }
     return given === undefined ? inNewTransaction() : callIn(given, { subject, store }, apply)
   }
@@ -116,7 +120,7 @@ export function sagaHandle<Output>(
     cancel: (options = {}) =>
       change('saga.cancel', options?.tx, () => {
         resolveOptions('saga.cancel', CancelOptions, options)
-        return (tx) => requestCancel(tx, id, of?.name)
+        return (tx) => cancelIfPossible(tx, { id, name: of?.name, isExact: options.tx === undefined })
       }),
     signal: (name, payload, options = {}) =>
       change('saga.signal', options?.tx, () => {
@@ -143,7 +147,10 @@ function outputOrThrow<Output>(id: string, { state, output, reason }: SagaEnd): 
   if (reason === ERASED_REASON) throw new HoldfastError('DATA_ERASED', { subject: `saga "${id}"` })
   if (state === 'completed') return decodeResult(output) as Output
   const error = parseError(reason ?? '')
-  if (state === 'cancelled') throw new HoldfastError('SAGA_CANCELLED', { sagaId: id, reason: error.message })
+  if (state === 'cancelled') {
+    const outcome = error.name === ABANDONED ? 'unknown' : 'not-applied'
+    throw new HoldfastError('SAGA_CANCELLED', { sagaId: id, reason: error.message }, { outcome })
+  }
   if (state === 'stuck')
     throw new HoldfastError('SAGA_STUCK', {
       sagaId: id,

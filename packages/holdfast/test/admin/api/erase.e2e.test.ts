@@ -84,19 +84,21 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
       )
     }
     await worker.drain()
-    await admin.run({ action: 'sagas.fork', filter: { ids: ['ada'] }, from: 'ship', newId: 'again' }, ANN)
+    const again = { action: 'sagas.retry', filter: { ids: ['ada'] }, from: 'ship' } as const
+    const acceptRepeats = (await admin.run(again, ANN)).skipped[0]?.repeats
+    await admin.run({ ...again, acceptRepeats }, ANN)
     const early = await admin.run(
       { action: 'data.erase', filter: { sagaId: 'ada' } },
       { ...ANN, dryRun: true },
     )
-    expect(early.skipped.map(({ id }) => id)).toEqual(['saga ada', 'saga again'])
+    expect(early.skipped.map(({ id }) => id)).toEqual(['saga ada', 'saga ada/label'])
     await worker.drain()
     const [before, other] = [await columnsWith(db, ADA), await columnsWith(db, BOB)]
     expect(new Set(before.map((column) => column.split('.')[0])).size).toBe(7)
 
     await admin.run({ action: 'dead-letters.purge', filter: { key: 'ada' } }, ANN)
     const plan = await admin.plan(
-      { action: 'data.erase', filter: { ...ALL, sagaKey: undefined, sagaId: 'again' } },
+      { action: 'data.erase', filter: { ...ALL, sagaKey: undefined, sagaId: 'ada' } },
       ANN,
     )
     expect(plan.sample.toSorted()).toEqual([
@@ -104,11 +106,9 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
       '2 results of once in the scope ada',
       'saga ada',
       'saga ada/label',
-      'saga again',
-      'saga again/label',
     ])
     expect(await columnsWith(db, ADA)).toEqual(before.filter((column) => !column.startsWith('dead_letter')))
-    expect(await admin.act(plan, ANN)).toMatchObject({ isDone: true, totals: { done: 6 } })
+    expect(await admin.act(plan, ANN)).toMatchObject({ isDone: true, totals: { done: 4 } })
     expect(await holdfast(['erase', '--saga-id', 'ada', '--store', bank.url])).toMatchObject({ code: 0 })
     expect([await columnsWith(db, ADA), await columnsWith(bank, ADA)]).toEqual([[], []])
     expect([await columnsWith(db, BOB), await columnsWith(bank, BOB)]).toEqual([
@@ -120,12 +120,11 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
     await expect(place(ADA)).rejects.toMatchObject(ERASED)
     await expect(label.get('ada/label').result()).rejects.toMatchObject(ERASED)
     expect((await route(ADA)).status).toBe(410)
-    for (const action of ['sagas.retry', 'sagas.fork'] as const)
-      expect(await admin.run({ action, filter: { ids: ['again'] } }, ANN)).toMatchObject({
-        ids: [],
-        skipped: [{ reason: expect.stringContaining('erased') }],
-      })
-    expect(JSON.stringify(await admin.saga('again'))).toContain('erased')
+    expect(await admin.run(again, ANN)).toMatchObject({
+      ids: [],
+      skipped: [{ reason: expect.stringContaining('erased') }],
+    })
+    expect(JSON.stringify(await admin.saga('ada'))).toContain('erased')
     await place(ADA, 'another key')
     await worker.drain()
     expect([mail.mock.calls.length, await columnsWith(bank, ADA)]).toEqual([2, []])

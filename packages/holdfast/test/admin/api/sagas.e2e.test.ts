@@ -52,7 +52,7 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     expect((await operations.saga('child'))?.timeline[1]).toMatchObject({ childId: 'child/part' })
     expect(await operations.saga('signal')).toMatchObject({
       awaitedSignals: ['paid'],
-      actions: ['sagas.signal', 'sagas.cancel'],
+      actions: ['sagas.signal', 'sagas.cancel', 'sagas.abandon'],
     })
     expect((await operations.find('gate is closed')).sagas).toMatchObject([failing, failing])
     expect((await operations.find('TIME')).sagas).toMatchObject([{ id: 'timer' }])
@@ -143,7 +143,10 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     ] as const) {
       await expect
         .poll(() => operations.saga(id), { timeout: 20_000 })
-        .toMatchObject({ deadLetters: [{ role, topic, step: 'cook' }], actions: ['sagas.cancel'] })
+        .toMatchObject({
+          deadLetters: [{ role, topic, step: 'cook' }],
+          actions: ['sagas.cancel', 'sagas.abandon'],
+        })
       broken.delete(topic)
       await run(operations, { action: 'dead-letters.retry', filter: { topic } })
     }
@@ -183,7 +186,7 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     await (await order.start(store, undefined, { id: 'new' })).signal('go')
     await stuck('new', 'pack')
     expect(await operations.saga('new')).toMatchObject({
-      actions: ['sagas.retry', 'sagas.skip', 'sagas.compensate', 'sagas.fork'],
+      actions: ['sagas.retry', 'sagas.skip', 'sagas.compensate', 'sagas.abandon'],
       timeline: [{}, { status: 'done' }, { status: 'failing' }],
     })
     const request = { action: 'sagas.skip', filter: { state: 'stuck' } } as const

@@ -59,12 +59,13 @@ describe.each(storeKinds)('sagas in a deploy on %s', (kind) => {
     expect(Number(dueAtMs) - startedAtMs).toBeGreaterThan(7_200_000 + 299_000)
   })
 
-  it('forks a saga whose code never returns', async () => {
+  it('goes back to a step of a saga whose code never returns', async () => {
     const { admin, effects, old, order } = await mismatched()
-    await admin.run({ action: 'sagas.fork', filter: { ids: ['a'] }, from: 'check fraud', newId: 'b' }, by)
-    await old.checkout.get('b').signal('packed')
+    const retry = { action: 'sagas.retry', filter: { ids: ['a'] }, from: 'check fraud' } as const
+    expect((await admin.run(retry, by)).skipped).toMatchObject([{ repeats: ['check fraud'] }])
+    await admin.run({ ...retry, acceptRepeats: ['check fraud'] }, by)
     await old.worker.drain()
-    expect([await order.state(), await effects()]).toEqual(['failed', ['charge', 'ship']])
+    expect([await order.state(), await effects()]).toEqual(['completed', ['charge', 'ship']])
   })
 
   it('checks completed descendants and failed jobs, and no journal that is final', async () => {

@@ -199,7 +199,7 @@ describe.each(inThisRun(storeKinds))('the order of events on %s', (kind) => {
     expect((await checkUpgrade(hf, [version((b) => b.patched('v2') && added(b))])).problems).toEqual([])
   })
 
-  it('continues a fork inside a branch, and passes it the children of the original', async () => {
+  it('goes back to a step inside a branch, and keeps the running child of another', async () => {
     const { hf } = await freshShop(kind)
     const child = hf.saga('child', (s) => s.receive<string>('go'))
     let isBroken = true
@@ -216,10 +216,10 @@ describe.each(inThisRun(storeKinds))('the order of events on %s', (kind) => {
     await expect(parent.run(undefined, { id: 'a' })).rejects.toMatchObject({ code: 'SAGA_STUCK' })
     isBroken = false
     await createAdmin(hf).run(
-      { action: 'sagas.fork', filter: { ids: ['a'] }, from: 'both/send/send', newId: 'b' },
+      { action: 'sagas.retry', filter: { ids: ['a'] }, from: 'both/send/send' },
       { actor: 'test' },
     )
     await child.get('a/both/child/c').signal('go', 'gone')
-    expect(await parent.get('b').result()).toEqual({ child: 'gone', send: 'sent' })
+    expect(await parent.get('a').result()).toEqual({ child: 'gone', send: 'sent' })
   })
 })

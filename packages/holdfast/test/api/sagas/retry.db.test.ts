@@ -1,7 +1,6 @@
-/** An operator's retry never repeats an effect. */
+/** A retry keeps a prefix of the journal, and repeats no effect unless the operator accepts it by name. */
 
-import { setTimeout as sleep } from 'node:timers/promises'
-import { defineSagaReplies, replyToSaga, type SagaContext, sagaHandler, silentLog } from 'holdfast'
+import { defineSagaReplies, replyToSaga, type SagaContext, sagaHandler } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'
 import { sagaStep } from 'holdfast/http'
 import { advance } from 'holdfast/testing'
@@ -12,6 +11,7 @@ import { freshShop, record } from '../messages/shop.ts'
 
 const ONCE = { retry: { maxAttempts: 1 } }
 const RETRY = { action: 'sagas.retry', filter: { all: true } } as const
+const ONE = { action: 'sagas.retry', filter: { ids: ['j'] } } as const
 const ANN = { actor: 'ann' }
 const pay = (s: SagaContext, name: string) => s.transaction(name, (tx) => record(tx, name))
 const hold = (s: SagaContext) =>
@@ -19,10 +19,7 @@ const hold = (s: SagaContext) =>
 
 describe.each(inThisRun(storeKinds))('a retry on %s', (kind) => {
   async function scene() {
-    const logged: string[] = []
-    const shop = await freshShop(kind, {
-      log: { ...silentLog, error: (...line: unknown[]) => void logged.push(JSON.stringify(line)) },
-    })
+    const shop = await freshShop(kind)
     const admin = createAdmin(shop.hf)
     let isDown = true
     function failIfDown(): void {
@@ -39,21 +36,30 @@ describe.each(inThisRun(storeKinds))('a retry on %s', (kind) => {
       if ((await handle.state()) === 'running') await advance(worker, 3_600_001)
       expect(await handle.state()).toBe('failed')
       isDown = false
-      async function retry(): Promise<string[]> {
-        expect(await admin.run(RETRY, ANN)).toEqual({ ids: ['j'], skipped: [] })
+      async function retry(choice?: { from?: string; acceptRepeats?: string[] }): Promise<string[]> {
+        const request = choice === undefined ? RETRY : { ...ONE, ...choice }
+        expect(await admin.run(request, ANN)).toMatchObject({ ids: ['j'], skipped: [] })
         await handle.signal('accepted')
         await worker.drain()
         return [await handle.state(), ...(await shop.effects())]
       }
-      return { retry, worker }
+      /** Returns the calls for which a retry is refused. */
+      async function repeats(from?: string): Promise<readonly string[] | undefined> {
+        const { ids, skipped } = await admin.run({ ...ONE, from }, ANN)
+        expect([ids, await handle.state()]).toEqual([[], 'failed'])
+        return skipped[0]?.repeats
+      }
+      return { retry, repeats, worker }
     }
     return {
       ...shop,
       admin,
-      logged,
       fail,
       failIfDown,
       mail: (s: SagaContext) => s.step('mail', failIfDown, ONCE),
+      /** Fails without an effect. */
+      ship: (s: SagaContext) => s.transaction('ship', failIfDown, ONCE),
+      isDown: () => isDown,
     }
   }
 
@@ -71,19 +77,90 @@ describe.each(inThisRun(storeKinds))('a retry on %s', (kind) => {
     expect(await retry()).toEqual(['completed'])
   })
 
-  // Both programs leave the same journal, and the retry helps the first. So it cannot be refused for the second.
-  it.each([
-    ['needs', 'completed'],
-    ['ignores', 'failed'],
-  ])('is accepted if code that has kept an older error %s a later call', async (use, state) => {
-    const { fail, mail, failIfDown } = await scene()
-    const { retry } = await fail(async (s) => {
-      const older = await s.step('card', failIfDown, ONCE).catch((error: unknown) => error)
-      await pay(s, 'voucher')
-      await mail(s).catch(() => Promise.reject(older))
-      if (use === 'ignores') throw older
+  it('does not skip a payout after the claim of the payouts has run again', async () => {
+    const { fail, isDown, effects } = await scene()
+    const { retry, repeats } = await fail(async (s) => {
+      const open = await s.step('claim', () => (isDown() ? ['ada', 'bob', 'cy'] : ['bob', 'cy']), {
+        compensate() {},
+      })
+      for (const seller of open)
+        await s.transaction(
+          'pay',
+          (tx) => (isDown() && seller === 'bob' ? Promise.reject(new Error('closed')) : record(tx, seller)),
+          ONCE,
+        )
     })
-    expect(await retry()).toEqual([state, 'voucher'])
+    expect([await repeats(), await effects()]).toEqual([['pay'], ['ada']])
+    expect(await retry({ acceptRepeats: ['pay'] })).toEqual(['completed', 'ada', 'bob', 'cy'])
+  })
+
+  it('does not pay a seller twice unasked if a reservation returns further sellers', async () => {
+    const { admin, fail, isDown, ship } = await scene()
+    await fail(async (s) => {
+      const sellers = await s.step('reserve', () => (isDown() ? ['bob', 'cy'] : ['ada', 'bob']), {
+        compensate() {},
+      })
+      for (const seller of sellers) await s.transaction('pay', (tx) => record(tx, seller))
+      await ship(s)
+    })
+    const refused = { ids: [], skipped: [{ id: 'j', repeats: ['pay', 'pay#2'] }] }
+    expect(await admin.run(RETRY, ANN)).toMatchObject(refused)
+    expect(await admin.run({ ...ONE, acceptRepeats: ['pay'] }, ANN)).toMatchObject(refused)
+    await expect(admin.run({ ...RETRY, acceptRepeats: ['pay', 'pay#2'] }, ANN)).rejects.toThrow(
+      'by their ids',
+    )
+  })
+
+  it('does not keep a ticket for a seat that was released', async () => {
+    const { fail, isDown, ship } = await scene()
+    const { retry, repeats } = await fail(async (s) => {
+      const seat = await s.step('reserve', () => (isDown() ? 1 : 2), { compensate() {} })
+      const ticket = await s.step('render', () => `seat ${seat}`)
+      await ship(s)
+      await pay(s, ticket)
+    })
+    expect(await repeats()).toEqual(['render'])
+    expect(await retry({ acceptRepeats: ['render'] })).toEqual(['completed', 'seat 2'])
+  })
+
+  it('keeps the result of a call that began before the repeated one had ended', async () => {
+    const { fail, ship } = await scene()
+    const { retry } = await fail((s) => Promise.all([hold(s), pay(s, 'bob')]).then(() => ship(s)))
+    expect((await retry()).sort()).toEqual(['bob', 'completed', 'free', 'hold', 'hold'])
+  })
+
+  it('keeps a caught failure that has led to an effect', async () => {
+    const { fail, ship, failIfDown } = await scene()
+    const { retry } = await fail(async (s) => {
+      const card = s.transaction('card', async (tx) => record(tx, 'card').then(failIfDown), ONCE)
+      await card.catch(() => pay(s, 'voucher'))
+      await ship(s)
+    })
+    expect(await retry()).toEqual(['completed', 'voucher'])
+  })
+
+  it('keeps the winner of a race, and does not repeat its compensated loser', async () => {
+    const { fail, ship } = await scene()
+    const { retry } = await fail(async (s) => {
+      await s.race('first', {
+        slow: (b) => hold(b).then(() => b.receive('never')),
+        fast: (b) => b.sleep('wait', 3_600_000).then(() => pay(b, 'bob')),
+      })
+      await ship(s)
+    })
+    expect(await retry()).toEqual(['completed', 'hold', 'bob', 'free'])
+  })
+
+  it('waits again if the code has thrown because a race has timed out', async () => {
+    const { retry } = await (await scene()).fail(async (s) => {
+      await pay(s, 'ada')
+      const isLate = await s.race('approval', {
+        accepted: (b) => b.receive('accepted').then(() => false),
+        late: (b) => b.sleep('limit', 3_600_000).then(() => true),
+      })
+      if (isLate) throw new Error('too late')
+    })
+    expect(await retry()).toEqual(['completed', 'ada'])
   })
 
   it('waits again for a signal that timed out', async () => {
@@ -113,7 +190,7 @@ describe.each(inThisRun(storeKinds))('a retry on %s', (kind) => {
   })
 
   it('gets a new reply to a command that was compensated', async () => {
-    const { hf, orders, fail, mail } = await scene()
+    const { hf, orders, fail, ship } = await scene()
     const [on, data] = [defineSagaReplies(hf, 'replies'), { id: 'o', n: 1 }]
     const kitchen = orders.consumer('kitchen', {
       placed: sagaHandler(hf, (tx, _, { replyTo }) =>
@@ -125,81 +202,162 @@ describe.each(inThisRun(storeKinds))('a retry on %s', (kind) => {
       (s) =>
         s
           .message('cook', orders, 'placed', data, { reply: { on }, compensate: { type: 'cancelled', data } })
-          .then(() => mail(s)),
+          .then(() => ship(s)),
       on,
       kitchen,
     )
     expect(await retry()).toEqual(['completed', 'cook', 'bin', 'cook'])
   })
 
-  it('continues a failed grandchild, after the earlier calls of its ancestors', async () => {
+  async function withGrandchild(before: (s: SagaContext) => Promise<unknown>) {
     const { hf, fail, mail } = await scene()
-    const inner = hf.saga('inner', (s) =>
-      pay(s, 'book')
-        .then(() => mail(s))
-        .then(() => pay(s, 'close')),
-    )
+    const inner = hf.saga('inner', async (s) => {
+      await pay(s, 'book')
+      await mail(s)
+      await pay(s, 'close')
+    })
     const outer = hf.saga('outer', (s) => s.child('inner', inner, undefined))
-    const { retry } = await fail((s) => hold(s).then(() => s.child('outer', outer, undefined)), inner, outer)
-    expect(await retry()).toEqual(['completed', 'hold', 'book', 'free', 'hold', 'close'])
+    return fail((s) => before(s).then(() => s.child('outer', outer, undefined)), inner, outer)
+  }
+
+  it('continues a failed grandchild', async () => {
+    const { retry } = await withGrandchild((s) => pay(s, 'ada'))
+    expect(await retry()).toEqual(['completed', 'ada', 'book', 'close'])
+  })
+
+  it('names the effects of a grandchild behind a call that runs again', async () => {
+    const { retry, repeats } = await withGrandchild(hold)
+    const acceptRepeats = ['outer/inner/book', 'outer/inner/mail']
+    expect(await repeats()).toEqual(acceptRepeats)
+    expect(await retry({ acceptRepeats })).toEqual([
+      'completed',
+      'hold',
+      'book',
+      'free',
+      'hold',
+      'book',
+      'close',
+    ])
+  })
+
+  it('goes back to a step of a grandchild', async () => {
+    const { retry, repeats } = await withGrandchild((s) => pay(s, 'ada'))
+    const [from, acceptRepeats] = ['outer/inner/book', ['outer/inner/book', 'outer/inner/mail']]
+    expect(await repeats(from)).toEqual(acceptRepeats)
+    expect(await retry({ from, acceptRepeats })).toEqual(['completed', 'ada', 'book', 'book', 'close'])
+  })
+
+  it('applies the rule inside a child', async () => {
+    const { hf, fail, ship } = await scene()
+    const child = hf.saga('child', async (s) => {
+      await hold(s)
+      await pay(s, 'bob')
+      await ship(s)
+    })
+    const { repeats } = await fail((s) => s.child('child', child, undefined), child)
+    expect(await repeats()).toEqual(['child/bob'])
   })
 
   it.each([true, false])(
     'keeps the effects of a completed child, with compensate: %s',
     async (compensate) => {
-      const { hf, fail, mail } = await scene()
+      const { hf, fail, ship } = await scene()
       const child = hf.saga('child', (s) => pay(s, 'book'))
       const { retry } = await fail(
-        (s) => s.child('child', child, undefined, { compensate }).then(() => mail(s)),
+        (s) => s.child('child', child, undefined, { compensate }).then(() => ship(s)),
         child,
       )
       expect(await retry()).toEqual(['completed', 'book'])
     },
   )
 
-  it('is refused, and not advised, if the code went on after the failure', async () => {
-    const { url, admin, logged, fail, mail, effects } = await scene()
+  it('gives a dropped child its signals again, and its new input', async () => {
+    const { hf, admin, isDown, ship, effects } = await scene()
+    const packing = hf.saga('packing', async (s, shelf: string) => {
+      const by = await s.receive('packed')
+      await s.transaction('note', (tx) => record(tx, `${shelf} ${by}`), {
+        compensate: (tx) => record(tx, 'unpack'),
+      })
+    })
+    let shelf = 'first'
+    const order = hf.saga('order', async (s) => {
+      await s.child('pack', packing, await s.step('find', () => shelf, { compensate() {} }))
+      if (shelf === 'first' && isDown()) await ship(s)
+    })
+    const worker = hf.worker([order, packing])
+    await order.start(hf, undefined, { id: 'j' })
+    await worker.drain()
+    await packing.get('j/pack').signal('packed', 'ada')
+    await worker.drain()
+    shelf = 'second'
+    expect((await admin.run(RETRY, ANN)).ids).toEqual(['j'])
+    await worker.drain()
+    expect([await order.get('j').state(), await effects()]).toEqual([
+      'completed',
+      ['first ada', 'unpack', 'second ada'],
+    ])
+  })
+
+  it('keeps a child as long as its parent, and purges them together', async () => {
+    const { hf, admin, fail, mail } = await scene()
+    const child = hf.saga('child', (s) => pay(s, 'book').then(() => mail(s)), { retentionMs: 600_000 })
+    const { retry, worker } = await fail((s) => s.child('child', child, undefined), child)
+    await advance(worker, 86_400_000)
+    expect((await admin.run({ action: 'sagas.purge', filter: { name: 'child' } }, ANN)).ids).toEqual([])
+    expect(await retry()).toEqual(['completed', 'book'])
+    await admin.run({ action: 'sagas.purge', filter: { ids: ['j'] } }, ANN)
+    expect(await admin.saga('j/child')).toBeNull()
+  })
+
+  it('keeps its id, and the signals from before and after it goes back', async () => {
+    const { hf, admin, effects } = await scene()
+    let isBroken = true
+    const checkout = hf.saga('checkout', async (s) => {
+      const after = await s.pivot('accept', () => {})
+      const address = await after.receive('address')
+      await after.step('label', () => isBroken && Promise.reject(new Error('no label')), ONCE)
+      const [paid, packed] = [await after.receive('paid'), await after.receive('packed')]
+      await after.transaction('ship', (tx) => record(tx, `${address} ${paid} ${packed}`))
+    })
+    const [worker, order] = [hf.worker([checkout]), await checkout.start(hf, undefined, { id: 'j' })]
+    await order.signal('address', 'Main St')
+    await worker.drain()
+    expect([await order.state(), await order.signal('paid', 12)]).toEqual(['stuck', true])
+    isBroken = false
+    await admin.run({ ...ONE, from: 'address', acceptRepeats: ['label'] }, ANN)
+    expect(await order.signal('packed', 'box')).toBe(true)
+    await worker.drain()
+    expect([await order.state(), await effects()]).toEqual(['completed', ['Main St 12 box']])
+  })
+
+  it('is refused if the code went on after the failure that ended it', async () => {
+    const { url, admin, fail, mail, effects } = await scene()
     const { worker } = await fail((s) => mail(s).finally(() => pay(s, 'bob')))
-    const sample = [{ id: 'j', reason: expect.stringMatching(/"mail".*"bob".*fork/) }]
+    const sample = [{ id: 'j', reason: expect.stringMatching(/"bob".*--accept-repeat/), repeats: ['bob'] }]
     expect(await admin.plan(RETRY, ANN)).toMatchObject({ count: { value: 0 }, refused: { count: 1, sample } })
     expect(await admin.run(RETRY, ANN)).toMatchObject({ ids: [], skipped: sample })
-    expect((await admin.saga('j'))?.actions).toEqual(['sagas.fork', 'sagas.purge'])
-    expect(logged).toEqual([expect.stringContaining('sagas fork')])
-    const { out } = await holdfast(['sagas', 'fork', 'j', '--from', 'mail', '--dry-run', '--store', url])
-    expect(out).toMatch(/"mail" .* a second time\n.*"bob" .* a second time/)
+    const { out } = await holdfast([
+      'sagas',
+      'retry',
+      'j',
+      '--accept-repeat',
+      'bob',
+      '--dry-run',
+      '--store',
+      url,
+    ])
+    expect(out).toMatch(/"bob" .* a second time/)
     await worker.drain()
     expect(await effects()).toEqual(['bob'])
   })
 
-  it.each(['step', 'reply'])(
-    'is refused if only the loser of a race with a %s could run again',
-    async (winner) => {
-      const { hf, orders, admin, fail, mail } = await scene()
-      const slow = (b: SagaContext) => b.step('slow', ({ signal }) => sleep(600_000, null, { signal }))
-      const on = defineSagaReplies(hf, 'replies')
-      const kitchen = orders.consumer('kitchen', {
-        placed: sagaHandler(hf, (tx, _, { replyTo }) => replyToSaga(hf, tx, replyTo)),
-      })
-      const fast = (b: SagaContext) =>
-        winner === 'step'
-          ? pay(b, 'bob')
-          : b.message('cook', orders, 'placed', { id: 'o', n: 1 }, { reply: { on } })
-      await fail((s) => mail(s).finally(() => s.race('first', { slow, fast })), on, kitchen)
-      const skipped = [{ id: 'j', reason: expect.stringContaining('"mail" cannot run again') }]
-      expect(await admin.run(RETRY, ANN)).toMatchObject({ ids: [], skipped })
-    },
-  )
-
-  it('leaves a failure of the code itself to a fork, which need not repeat a step', async () => {
-    const { admin, fail, failIfDown, effects } = await scene()
-    const { worker } = await fail((s) =>
-      pay(s, 'ada')
-        .then(failIfDown)
-        .then(() => pay(s, 'bob')),
-    )
-    expect((await admin.run(RETRY, ANN)).ids).toEqual([])
-    expect(await admin.run({ ...RETRY, action: 'sagas.fork' }, ANN)).toEqual({ ids: ['j'], skipped: [] })
-    await worker.drain()
-    expect(await effects()).toEqual(['ada', 'bob'])
+  it('repeats no step after a failure of the code itself', async () => {
+    const { fail, failIfDown } = await scene()
+    const { retry } = await fail(async (s) => {
+      await pay(s, 'ada')
+      failIfDown()
+      await pay(s, 'bob')
+    })
+    expect(await retry()).toEqual(['completed', 'ada', 'bob'])
   })
 })

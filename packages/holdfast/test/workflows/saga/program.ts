@@ -62,8 +62,6 @@ export interface ProgramStores {
   readonly own: Store
   readonly other: Store
   readonly twoPhase: TwoPhase | undefined
-  /** Simulates an outage that lasts until an operator acts. The step then fails, if possible after its effect. */
-  readonly isDown?: (id: string, step: string) => boolean
 }
 
 /** Generates a program. If `twoPhase` is true, the program may have steps that span both stores. */
@@ -150,10 +148,6 @@ export function note(tx: OwnTransaction, id: string, what: string) {
   return tx.execute(sql`insert into effects (saga, what) values (${id}, ${what})`)
 }
 
-function failIfDown({ isDown }: ProgramStores, id: string, step: string): void {
-  if (isDown?.(id, step)) throw Object.assign(new Error('the service is down'), { final: true })
-}
-
 /**
  * Simulates an external service that deduplicates by idempotency key. A step that runs twice with the same
  * key has one effect. If its key changed, the audit would find two effects.
@@ -211,7 +205,6 @@ export function toChild(stores: ProgramStores): Saga<{ id: string; step: Step },
           compensateRetry: quick,
         },
       )
-      if (stores.isDown) await s.transaction('check', () => failIfDown(stores, id, name), { compensate() {} })
       return 'done'
     },
   )
@@ -273,7 +266,7 @@ async function runNode(
       await s.child(
         node.name,
         toChild(stores),
-        { id: id.replace(/\/fork.*/, ''), step },
+        { id, step },
         { compensate: node.reopens || compensate, compensateRetry: quick },
       )
       return undefined
@@ -304,7 +297,6 @@ async function runNode(
       const misbehave = (attempt: number): void => {
         if (fails === 'refused') throw new HoldfastError('STEP_REFUSED', { reason: 'no' })
         if (fails === 'once' && attempt === 1) throw new Error('once')
-        if (node.kind !== 'local') failIfDown(stores, id, name)
       }
       if (node.kind === 'local') {
         await s.step(
@@ -314,7 +306,6 @@ async function runNode(
             if (fails === 'late' && context.attempt === 1)
               await new Promise((resolve) => setTimeout(resolve, 60))
             await external(stores, context, `do ${name}`)
-            failIfDown(stores, id, name)
             if (fails === 'lost') throw new Error('the reply is lost')
           },
           {

@@ -250,7 +250,9 @@ function entryOf(request: ActionRequest, actor: string): NewEntry {
       ...request.filter,
       ...('to' in request && { to: request.to }),
       ...('name' in request && { signal: request.name }),
-      ...(request.action === 'sagas.fork' && { from: request.from, newId: request.newId }),
+      ...('from' in request && { from: request.from }),
+      ...('step' in request && { step: request.step }),
+      ...('acceptRepeats' in request && { acceptRepeats: request.acceptRepeats }),
     },
     value: 'payload' in request ? request.payload : 'result' in request ? request.result : undefined,
   }

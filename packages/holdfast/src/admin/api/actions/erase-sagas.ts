@@ -1,19 +1,19 @@
-/** Erases sagas, and the copies of their data: in children, forks, parents, barriers, messages and the audit log. */
+/** Erases sagas, and the copies of their data: in children, parents, barriers, messages and the audit log. */
 import { ERASED_RESULT } from '../../../primitives/idempotency/record-key.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Transaction } from '../../../store/store.ts'
 import { COMPENSATED_MARK } from '../../../workflows/participant/result-encoding.ts'
 import { REFUSED_START_PREFIX } from '../../../workflows/saga/journal/refused-start.ts'
-import { ERASED_REASON, parseIdentity, sagaIdentity } from '../../../workflows/saga/journal/rows.ts'
+import { ERASED_REASON, parseIdentity } from '../../../workflows/saga/journal/rows.ts'
 import { endOfChild } from '../../../workflows/saga/journal/signals.ts'
 import { MESSAGE_HEADERS } from '../../../workflows/saga/message-step.ts'
-import { isDeletableSaga } from '../../../workflows/saga/runner/retention.ts'
+import { hasAncestor } from '../../../workflows/saga/runner/retention.ts'
 import type { EraseFilter } from '../model/actions.ts'
 import type { ItemResult } from '../model.ts'
 import { eraseMessages, findMessages, refusalsOf, type StoredMessage } from './erase-messages.ts'
 import type { Item, Selected } from './items.ts'
 
-interface Found extends Record<'parent_id' | 'continues' | 'obstacle', string | null> {
+interface Found extends Record<'parent_id' | 'obstacle', string | null> {
   readonly id: string
   readonly incarnation: unknown
   readonly parent_incarnation: unknown
@@ -38,9 +38,7 @@ export async function selectSagas(tx: Transaction, { sagaId, sagaKey }: EraseFil
     if (obstacle === null) items.push([ITEM_PREFIX + id, String(incarnation)])
     else refused.push({ id: ITEM_PREFIX + id, outcome: 'skipped', reason: obstacle })
     if (obstacle === null && parent_id !== null && !family.has(parent_id))
-      warnings.push(
-        `${parent_id}: keeps its own data, but cannot be retried or forked without its child ${id}`,
-      )
+      warnings.push(`${parent_id}: keeps its own data, but cannot be retried without its child ${id}`)
   }
   if (
     absent.some((id) => !waiting.has(id)) &&
@@ -123,7 +121,7 @@ async function describeUnreached(
   ]
 }
 
-/** Finds the matching sagas, and all that got their data: descendants, forks, and the originals of forks. */
+/** Finds the matching sagas and their descendants, which got their data. */
 async function findFamily(
   tx: Transaction,
   id: string | undefined,
@@ -138,16 +136,8 @@ async function findFamily(
   ]
   while (found.length > 0) {
     for (const saga of found) family.set(saga.id, saga)
-    const [ids, origins] = [found.map((saga) => saga.id), found.map(originOf)]
-    const originals = origins.flatMap((origin) => parseIdentity(origin)?.id ?? [])
-    const related = await readSagas(
-      tx,
-      sql`${among(tx, 'parent_id', ids)} or ${among(tx, 'continues', origins)} or ${among(tx, 'id', originals)}`,
-    )
-    found = related.filter(
-      (saga) =>
-        !family.has(saga.id) && (family.has(saga.parent_id ?? '') || origins.includes(originOf(saga))),
-    )
+    const ids = found.map((saga) => saga.id)
+    found = (await readSagas(tx, among(tx, 'parent_id', ids))).filter((saga) => !family.has(saga.id))
   }
   return family
 }
@@ -160,7 +150,7 @@ export async function eraseSagas(tx: Transaction, items: readonly Item[]): Promi
   const withAncestors = (ids: readonly string[]): Sql => sql`id in (with recursive above as (
     select id, parent_id from ${table('saga')} where ${among(tx, 'id', ids)}
     union select p.id, p.parent_id from above join ${table('saga')} as p on p.id = above.parent_id) select id from above)`
-  // A retry or a fork of an ancestor would need the data. It locks the ancestor's row too.
+  // A retry of an ancestor would need the data. It locks the ancestor's row too.
   await tx.query(
     sql`select 1 from ${table('saga')} where ${withAncestors([...seen.keys()])} order by id${dialect.forUpdate()}`,
   )
@@ -204,25 +194,12 @@ export async function eraseSagas(tx: Transaction, items: readonly Item[]): Promi
   return ids.map((id) => ITEM_PREFIX + id)
 }
 
-async function readSagas(tx: Transaction, where: Sql): Promise<Found[]> {
-  const sagas = await tx.query<Found>(
-    sql`select id, incarnation, parent_id, parent_incarnation, continues, case when ended_at_ms is null then 'is ' || state
-        when not ${isDeletableSaga(tx.store, sql`s`)} then 'belongs to an unfinished saga' end as obstacle
+function readSagas(tx: Transaction, where: Sql): Promise<Found[]> {
+  return tx.query<Found>(
+    sql`select id, incarnation, parent_id, parent_incarnation, case when ended_at_ms is null then 'is ' || state
+        when ${hasAncestor(tx.store, sql`s`, sql`ended_at_ms is null`)} then 'belongs to an unfinished saga' end as obstacle
       from ${tx.store.table('saga')} as s where ${where}`,
   )
-  // A fork still uses the barrier rows and the commands of its original.
-  const forks = await tx.query<{ continues: string }>(
-    sql`select continues from ${tx.store.table('saga')} where ${among(tx, 'continues', sagas.map(originOf))} and ended_at_ms is null`,
-  )
-  const continued = new Set(forks.map(({ continues }) => continues))
-  return sagas.map((saga) =>
-    continued.has(originOf(saga)) ? { ...saga, obstacle: saga.obstacle ?? 'has an unfinished fork' } : saga,
-  )
-}
-
-/** A saga and all its retries and forks have the same origin. */
-function originOf({ id, incarnation, continues }: Found): string {
-  return continues ?? sagaIdentity(id, Number(incarnation))
 }
 
 /** Finds the commands and replies of all incarnations of these sagas. */

@@ -3,16 +3,14 @@
 import { createHash } from 'node:crypto'
 import { storeLocks } from '../../../concurrency/lock/store/store-engine.ts'
 import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
-import { checkArguments, isName } from '../../../core/validation/arguments.ts'
+import { checkArguments } from '../../../core/validation/arguments.ts'
 import { changeDeadLetters, matching } from '../../../messaging/dead-letters/dead-letters.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { BegunTransaction } from '../../../store/store.ts'
-import { forceCompensate, fork, retrySaga, skipStep } from '../../../workflows/saga/admin/operator-actions.ts'
-import { sagaHandle } from '../../../workflows/saga/handle.ts'
-import { SAGA_ID_LENGTH_MAX } from '../../../workflows/saga/journal/rows.ts'
+import { actOnSaga, type OperatorRequest } from '../../../workflows/saga/admin/operator-actions.ts'
 import { reopenRun } from '../../../workflows/saga/journal/schedule-rows.ts'
-import { IS_MISMATCHED } from '../../../workflows/saga/journal/tables.ts'
-import { isDeletableSaga, removeSagas } from '../../../workflows/saga/runner/retention.ts'
+import { cancelIfPossible } from '../../../workflows/saga/journal/signals.ts'
+import { hasAncestor, removeWithChildren } from '../../../workflows/saga/runner/retention.ts'
 import type {
   ActionRequest,
   ActionTarget,
@@ -22,14 +20,14 @@ import type {
   SagaSelection,
   SagaStateName,
 } from '../model.ts'
-import { allOf, type BoundedReader, type Context, storeIn } from '../paging/reader.ts'
+import { allOf, type BoundedReader, type Context } from '../paging/reader.ts'
 import { applySearch, type PageRequest, type PositionedRow, readRows, type Scan } from '../paging/scan.ts'
 import { labelDeadLetters, scanDeadLetters } from '../queries/dead-letters.ts'
 import { selectHolders } from '../queries/locks.ts'
 import { isSelected, scanSagas } from '../queries/sagas.ts'
 import { readTransactions, recoverTransaction } from '../queries/two-phase.ts'
 import { erasure } from './erase.ts'
-import { resultsOf, type Targets } from './items.ts'
+import { type Item, resultsOf, type Targets } from './items.ts'
 import {
   consumersToRemove,
   consumersToRename,
@@ -120,43 +118,45 @@ function deadLetters(context: Context, verb: 'retry' | 'purge', filter: DeadLett
   }
 }
 
+const UNFINISHED = ['running', 'compensating', 'stuck'] as const
+const ENDED = ['completed', 'failed', 'cancelled'] as const
+
+/** The states in which each action can apply. operator-actions.ts has the exact rules. */
 export const SAGA_STATES: Readonly<Record<SagaAction, readonly SagaStateName[]>> = {
-  'sagas.retry': ['stuck', 'failed'],
-  'sagas.skip': ['stuck'],
+  'sagas.retry': [...UNFINISHED, ...ENDED],
+  'sagas.skip': [...UNFINISHED, ...ENDED],
   'sagas.compensate': ['stuck'],
   'sagas.cancel': ['running'],
-  'sagas.signal': ['running', 'compensating', 'stuck'],
-  'sagas.fork': ['running', 'stuck', 'completed', 'failed', 'cancelled'],
-  'sagas.purge': ['completed', 'failed', 'cancelled'],
+  'sagas.signal': UNFINISHED,
+  'sagas.abandon': UNFINISHED,
+  'sagas.purge': ENDED,
 }
 
 type SagaRequest = Extract<ActionRequest, { action: SagaAction }>
 
 interface SeenSaga extends PositionedRow {
   readonly incarnation: unknown
-  readonly stuck_on: string | null
+  readonly retry_id: unknown
+  readonly failing_on: string | null
 }
 
 function sagas(context: Context, request: SagaRequest): Targets {
   const { store } = context
   const filter = fieldsOf<SagaSelection>(request.filter)
-  const states = SAGA_STATES[request.action]
   const isPurge = request.action === 'sagas.purge'
-  // A saga might resume after the action is planned and get stuck on another step. The action must skip such
-  // a saga. The end of `reason` identifies the step, so save it for comparison.
-  const stuckOn =
-    states.includes('running') && request.action !== 'sagas.fork'
-      ? sql`null`
-      : sql`case when state = 'stuck' then substr(reason, ${store.dialect.greatest}(1, length(reason) - 300)) end`
-  const columns = sql`incarnation, ${stuckOn} as stuck_on`
-  const seenOf = ({ incarnation, stuck_on }: SeenSaga) =>
-    `${incarnation}${stuck_on === null ? '' : createHash('sha1').update(stuck_on).digest('base64url')}`
-  const applies = allOf(
-    isPurge && isDeletableSaga(store, sql`s`),
-    request.action === 'sagas.fork' && sql`(state <> 'running' or ${IS_MISMATCHED})`,
-    request.action === 'sagas.retry' &&
-      sql`(state = 'stuck' or cause is not null${sql.raw(filter.ids ? ' or is_erased = 1' : '')})`,
-  )
+  const decided = isDecidedByJournal(request) ? request : undefined
+  const { states, condition } = eligible(request, filter)
+  // A saga might resume after the action is planned, and fail on another call. The action must skip such a saga.
+  // The end of a stuck saga's `reason` identifies its call.
+  const failingOn = decided
+    ? sql`case when state = 'stuck' then substr(reason, ${store.dialect.greatest}(1, length(reason) - 300))
+        when ended_at_ms is null then (select min(c.position || '/' || c.stage) from ${store.table('saga_call')} as c
+          where c.incarnation = s.incarnation and c.attempts > 0) end`
+    : sql`null`
+  const columns = sql`incarnation, retry_id, ${failingOn} as failing_on`
+  const seenOf = ({ incarnation, retry_id, failing_on }: SeenSaga) =>
+    `${retry_id ?? incarnation}${failing_on === null ? '' : createHash('sha1').update(failing_on).digest('base64url')}`
+  const applies = allOf(condition, isPurge && sql`not ${hasAncestor(store, sql`s`, sql`1 = 1`)}`)
   async function scan(reader: BoundedReader): Promise<Scan> {
     const all = await scanSagas(reader, filter, states)
     return { ...all, ranges: all.ranges.map((range) => allOf(range, applies)) }
@@ -166,14 +166,8 @@ function sagas(context: Context, request: SagaRequest): Targets {
     sizes: isPurge ? { change: 500, batch: 500 } : { change: 1, batch: 50 },
     async select(page) {
       const { rows, note } = await selectRows<SeenSaga>(context, scan, columns, page)
-      return {
-        ...(await previewSagas(
-          store,
-          request,
-          rows.map((row) => [row.id, seenOf(row)]),
-        )),
-        note,
-      }
+      const items = rows.map((row): Item => [row.id, seenOf(row)])
+      return { ...(decided ? await previewSagas(store, decided, items) : { items }), note }
     },
     async change(items) {
       const seen = new Map(items)
@@ -185,7 +179,7 @@ function sagas(context: Context, request: SagaRequest): Targets {
               sql`select id, ${columns} from ${store.table('saga')} as s where ${where} order by id${store.dialect.forUpdate()}`,
             )
             const unchanged = rows.filter((row) => seen.get(row.id) === seenOf(row))
-            if (isPurge) await removeSagas(tx, unchanged)
+            if (isPurge) await removeWithChildren(tx, unchanged)
             else for (const { id } of unchanged) await applyToSaga(tx, request, id)
             return resultsOf(
               items,
@@ -202,18 +196,33 @@ function sagas(context: Context, request: SagaRequest): Targets {
   }
 }
 
-async function applyToSaga(tx: BegunTransaction, request: SagaRequest, id: string): Promise<unknown> {
-  if (request.action === 'sagas.signal')
-    return sendSignal(tx.store, id, request.name, request.payload, { tx })
-  if (request.action === 'sagas.cancel') return sagaHandle(tx.store, id).cancel({ tx })
-  if (request.action === 'sagas.fork') {
-    const { from, newId = `${id}/fork-${Date.now().toString(36)}` } = request
-    checkArguments('sagas.fork', isName('newId', newId, SAGA_ID_LENGTH_MAX)) // the default can be too long
-    return fork(storeIn(tx), id, { from, newId })
-  }
-  if (request.action !== 'sagas.compensate') await reopenRun(tx, id)
-  if (request.action === 'sagas.skip') return skipStep(storeIn(tx), id, request.result)
-  return (request.action === 'sagas.retry' ? retrySaga : forceCompensate)(storeIn(tx), id)
+function isDecidedByJournal(request: SagaRequest): request is SagaRequest & OperatorRequest {
+  return !['sagas.signal', 'sagas.cancel', 'sagas.purge'].includes(request.action)
+}
+
+/**
+ * A retry or a skip can apply in any state, but "retry all" must not reach every saga. So a filter selects only
+ * those that gave up, unless it asks for others.
+ */
+function eligible(request: SagaRequest, { ids, waitsFor }: SagaSelection) {
+  const states = SAGA_STATES[request.action]
+  if (ids !== undefined || waitsFor === 'retry' || ('from' in request && request.from !== undefined))
+    return { states }
+  if (request.action === 'sagas.skip') return { states: ['stuck'] as const }
+  if (request.action !== 'sagas.retry') return { states }
+  return { states: ['stuck', 'failed'] as const, condition: sql`(state = 'stuck' or cause is not null)` }
+}
+
+async function applyToSaga(tx: BegunTransaction, request: SagaRequest, id: string): Promise<void> {
+  if (isDecidedByJournal(request)) {
+    if (request.action === 'sagas.retry' || request.action === 'sagas.skip') await reopenRun(tx, id)
+    await actOnSaga(tx, id, request)
+  } else if (request.action === 'sagas.signal')
+    await sendSignal(tx.store, id, request.name, request.payload, { tx })
+  else if (!(await cancelIfPossible(tx, { id, isExact: true })))
+    throw new HoldfastError('SAGA_STATE', {
+      reason: 'has reached its point of no return, and cannot be cancelled',
+    })
 }
 
 function locks(context: Context, filter: LockFilter): Targets {

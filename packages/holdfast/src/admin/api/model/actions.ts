@@ -24,12 +24,20 @@ export interface EraseFilter {
   readonly messageKey?: string | undefined
   /** Limits `messageKey` to one topic. Default: all topics. */
   readonly topic?: string | undefined
-  /** This saga with its children, forks, commands and replies, and the results of its steps in this database. */
+  /** This saga with its children, commands and replies, and the results of its steps in this database. */
   readonly sagaId?: string | undefined
   /** Does the same for each saga whose option `key` or `debounce.key` has returned this. */
   readonly sagaKey?: string | undefined
   /** The results of `once` and `idempotent` in this scope. */
   readonly onceScope?: string | undefined
+}
+
+interface Repeats {
+  /**
+   * The names of the calls that may take effect a second time, as `ItemResult.repeats` lists them. Needs the filter
+   * `ids`. Default: none, so an action that would drop a call with an effect is refused.
+   */
+  readonly acceptRepeats?: readonly string[] | undefined
 }
 
 export type ActionRequest =
@@ -58,23 +66,36 @@ export type ActionRequest =
   | { readonly action: 'schedules.run' | 'schedules.retire'; readonly filter: { readonly name: string } }
   /** The ids are a `BlockingSession.id`, the resource of a fence, or the id of a two-phase transaction. */
   | { readonly action: 'sessions.end' | 'fences.reset' | 'two-phase.forget'; readonly filter: Ids }
-  /** Continues each saga at the step `from`, as a new saga. Default of `newId`: the id with a suffix. */
-  | {
-      readonly action: 'sagas.fork'
+  /**
+   * Resumes a stuck saga, runs a failed one again, or ends the delay of a call that is being retried. The saga keeps
+   * its id and its signals. Without `ids`, `from` or `waitsFor: 'retry'`, the filter selects only sagas that gave up.
+   */
+  | ({
+      readonly action: 'sagas.retry'
       readonly filter: ActionTarget<SagaSelection>
-      /** Default: only the compensated calls run again. */
+      /**
+       * The first call to run again, such as `label`, or `ship/label` in the child `ship`. The saga must have ended,
+       * be stuck or wait for code. Default: the first call that was compensated or has made the saga fail.
+       */
       readonly from?: string | undefined
-      readonly newId?: string
-    }
+    } & Repeats)
   | {
       readonly action: 'dead-letters.retry' | 'dead-letters.purge'
       readonly filter: ActionTarget<DeadLetterViewFilter>
     }
+  /** `abandon` ends a saga and its children at once, in any state. It runs no code, so nothing is compensated. */
   | {
-      readonly action: 'sagas.retry' | 'sagas.compensate' | 'sagas.cancel' | 'sagas.purge'
+      readonly action: 'sagas.compensate' | 'sagas.cancel' | 'sagas.abandon' | 'sagas.purge'
       readonly filter: ActionTarget<SagaSelection>
     }
-  | { readonly action: 'sagas.skip'; readonly filter: ActionTarget<SagaSelection>; readonly result?: unknown }
+  /** Treats a failing call as done. Skipping a call a second time corrects its result. */
+  | ({
+      readonly action: 'sagas.skip'
+      readonly filter: ActionTarget<SagaSelection>
+      /** The name of the call. Default: the only failing call, or else the last skipped one. */
+      readonly step?: string | undefined
+      readonly result?: unknown
+    } & Repeats)
   | {
       readonly action: 'sagas.signal'
       readonly filter: ActionTarget<SagaSelection>
@@ -115,6 +136,8 @@ export interface ItemResult {
    */
   readonly outcome: 'done' | 'skipped' | 'failed' | 'unknown'
   readonly reason: string | null
+  /** The calls that the operator must accept with `acceptRepeats`, if that is why the saga was skipped. */
+  readonly repeats?: readonly string[]
 }
 
 export type Totals = Readonly<Record<ItemResult['outcome'], number>>

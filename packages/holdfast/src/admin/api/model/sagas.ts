@@ -26,7 +26,8 @@ export type SagaWait =
   | 'step'
   | 'code'
 
-export type SagaAction = `sagas.${'retry' | 'skip' | 'compensate' | 'cancel' | 'signal' | 'fork' | 'purge'}`
+export type SagaAction =
+  `sagas.${'retry' | 'skip' | 'compensate' | 'cancel' | 'signal' | 'abandon' | 'purge'}`
 
 export interface SagaSelection {
   readonly ids?: readonly string[]

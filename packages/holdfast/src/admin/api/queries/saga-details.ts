@@ -1,11 +1,15 @@
 import { parseJsonOr } from '../../../core/validation/json.ts'
 import { sql } from '../../../store/sql/sql.ts'
-import { refusalToRetry } from '../../../workflows/saga/admin/operator-actions.ts'
+import { decide, failingCalls } from '../../../workflows/saga/admin/operator-actions.ts'
 import type { CompensationCause } from '../../../workflows/saga/execution/cancellation.ts'
 import type { StuckReason } from '../../../workflows/saga/execution/saga-run.ts'
-import { readTrees } from '../../../workflows/saga/journal/journal-tree.ts'
-import { type CallRow, parseIdentity, STAGE, sagaIdentity } from '../../../workflows/saga/journal/rows.ts'
-import { IS_APPLICATION_SIGNAL, readReceived } from '../../../workflows/saga/journal/signals.ts'
+import { type JournalTree, readTrees } from '../../../workflows/saga/journal/journal-tree.ts'
+import { type CallRow, callerOf, STAGE } from '../../../workflows/saga/journal/rows.ts'
+import {
+  IS_APPLICATION_SIGNAL,
+  isPastNoReturn,
+  readReceived,
+} from '../../../workflows/saga/journal/signals.ts'
 import type { ContentOrigin, SagaAction, SagaDetailsView, SagaSummary, TimelineEntry } from '../model.ts'
 import { CONTENT_BYTES_MAX, limited, toContent, toErrorView, toReason } from '../paging/content.ts'
 import { type BoundedReader, numberOrNull } from '../paging/reader.ts'
@@ -18,8 +22,9 @@ const RESULT_BYTES_MAX = 16_384
 
 interface DetailsRow extends Record<'input' | 'output' | 'reason', string | null> {
   readonly incarnation: string
-  readonly pivots: unknown
-  readonly compensations: unknown
+  readonly retry_id: unknown
+  readonly is_erased: unknown
+  readonly is_past_no_return: unknown
 }
 
 interface Call
@@ -52,22 +57,21 @@ export async function readSagaDetails(reader: BoundedReader, id: string): Promis
       ? calls.find(({ failure }) => failure !== null)
       : undefined
   const error = retried?.failure ?? (row.reason?.startsWith('{') ? row.reason : undefined)
-  const [tree] =
-    summary.cause !== null ? await readTrees({ store: reader.store, query: reader.store.read }, [id]) : []
-  const isRefused = tree !== undefined && refusalToRetry(tree) !== undefined
+  // Only these sagas have actions that depend on their whole journal.
+  const needsJournal = summary.cause !== null || summary.state === 'stuck' || retried !== undefined
+  const [tree] = needsJournal ? await readTrees({ store: reader.store, query: reader.store.read }, [id]) : []
   const awaitedReplies: AwaitedReply[] = (summary.state === 'running' ? calls : [])
     .filter(({ kind, stage }) => kind === 'message' && Number(stage) === STAGE.begun)
     .map(({ step, caller, result }) => ({
       step,
-      caller: caller ?? sagaIdentity(id, Number(row.incarnation)),
+      caller:
+        caller ?? callerOf({ id, incarnation: Number(row.incarnation), retryId: numberOrNull(row.retry_id) }),
       commandKey: parseJsonOr(result ?? 'null', null) as string | null,
     }))
   return {
     ...summary,
     error: error && summary.state !== 'cancelled' ? toErrorView(reader, error, summary.name) : null,
-    actions: actionsOf(summary, row, stuck, awaitedSignals).filter(
-      (action) => action !== 'sagas.retry' || !isRefused,
-    ),
+    actions: actionsOf(summary, row, tree, awaitedSignals),
     awaitedSignals,
     deadLetters: awaitedReplies.length === 0 ? [] : await findSagaDeadLetters(reader, awaitedReplies),
     input: content('input', row.input),
@@ -90,8 +94,7 @@ export async function readSagaDetails(reader: BoundedReader, id: string): Promis
           settledAtMs: numberOrNull(call.settled_at_ms),
           finishedAtMs: numberOrNull(call.finished_at_ms),
           dueAtMs: numberOrNull(call.due_at_ms),
-          childId:
-            call.kind === 'child' ? `${parseIdentity(call.caller ?? '')?.id ?? id}/${call.step}` : null,
+          childId: call.kind === 'child' ? `${id}/${call.step}` : null,
           result:
             cause || (['message', 'child'].includes(call.kind) && call.outcome !== 'done')
               ? null
@@ -112,20 +115,30 @@ export async function readSagaDetails(reader: BoundedReader, id: string): Promis
 }
 
 function actionsOf(
-  { state, waitsFor, cancelRequested, cause }: SagaSummary,
+  { state, waitsFor, cancelRequested, endedAtMs, parentId }: SagaSummary,
   row: DetailsRow,
-  stuck: Partial<StuckReason>,
+  tree: JournalTree | undefined,
   awaitedSignals: readonly string[],
 ): SagaAction[] {
+  const isOpen = (action: 'sagas.retry' | 'sagas.skip' | 'sagas.compensate'): boolean => {
+    const decision = tree && decide(tree, { action })
+    return decision !== undefined && (!('refusal' in decision) || decision.repeats !== undefined)
+  }
+  // A refusal because an attempt is running, or because several calls are failing, does not last.
+  const isRetrying = tree !== undefined && state !== 'stuck' && failingCalls(tree).length > 0
+  const mayGoBack =
+    endedAtMs === null
+      ? state === 'running' && waitsFor === 'code'
+      : parentId === null && Number(row.is_erased) === 0
   const applies: Record<SagaAction, boolean> = {
-    'sagas.retry': state === 'stuck' || cause !== null,
-    'sagas.skip': stuck.position !== undefined,
-    'sagas.compensate': state === 'stuck' && Number(row.compensations) === 0,
+    'sagas.retry': isOpen('sagas.retry') || isRetrying || mayGoBack,
+    'sagas.skip': isOpen('sagas.skip') || isRetrying,
+    'sagas.compensate': isOpen('sagas.compensate'),
     // While the saga waits for a reply, offer this action only if a parallel branch waits for a signal.
     'sagas.signal': state === 'running' && (waitsFor !== 'reply' || awaitedSignals.length > 0),
-    'sagas.cancel': state === 'running' && !cancelRequested && Number(row.pivots) === 0,
-    'sagas.fork': (state !== 'running' || waitsFor === 'code') && state !== 'compensating',
-    'sagas.purge': state === 'completed' || state === 'failed' || state === 'cancelled',
+    'sagas.cancel': state === 'running' && !cancelRequested && Number(row.is_past_no_return) === 0,
+    'sagas.abandon': endedAtMs === null,
+    'sagas.purge': endedAtMs !== null,
   }
   return (Object.keys(applies) as SagaAction[]).filter((action) => applies[action])
 }
@@ -149,10 +162,9 @@ function limitOf({ isExact, maxCount }: BoundedReader, limit: number): number {
 function readDetailsRows(reader: BoundedReader, id: string): Promise<DetailsRow[]> {
   const { store } = reader
   const maxBytes = limitOf(reader, CONTENT_BYTES_MAX)
-  const calls = sql`select count(*) from ${store.table('saga_call')} as c where c.incarnation = s.incarnation`
   return store.read(
-    sql`select incarnation, reason, ${limited('input', maxBytes)}, ${limited('output', maxBytes)}, (${calls} and kind = 'compensate') as compensations,
-      (${calls} and kind in ('pivot', 'confirm') and outcome = 'done') as pivots from ${store.table('saga')} as s where id = ${id}`,
+    sql`select incarnation, retry_id, is_erased, reason, ${limited('input', maxBytes)}, ${limited('output', maxBytes)},
+      case when ${isPastNoReturn(store, sql`s`)} then 1 else 0 end as is_past_no_return from ${store.table('saga')} as s where id = ${id}`,
   )
 }
 
@@ -161,7 +173,7 @@ function readLastCalls(reader: BoundedReader, { incarnation }: DetailsRow): Prom
   return store.read(
     sql`select position, stage, kind, step, outcome, ${limited('result', limitOf(reader, RESULT_BYTES_MAX))}, error, attempts, caller,
         case when attempts > 0 then failure end as failure, due_at_ms, began_at_ms, settled_at_ms, finished_at_ms
-      from ${store.table('saga_call')} where incarnation = ${incarnation} and kind <> 'order' order by begin_order desc limit ${limitOf(reader, CALLS_MAX) + 1}`,
+      from ${store.table('saga_call')} where incarnation = ${incarnation} order by begin_order desc limit ${limitOf(reader, CALLS_MAX) + 1}`,
   )
 }
 

@@ -1,182 +1,298 @@
-/** Operator commands for stuck and failed sagas. Each command is one transaction. */
+/**
+ * The actions with which an operator continues or ends a saga.
+ *
+ * Each action first decides from the journal what it would do. A preview shows that decision. The action itself
+ * locks the saga's row, decides again, and applies the decision in the same transaction.
+ */
 
-import { parseError } from '../../../core/error-record.ts'
+import { type ErrorRecord, parseError } from '../../../core/error-record.ts'
 import { HoldfastError } from '../../../core/errors/errors.ts'
+import { wakeAfter } from '../../../store/orm/call-in.ts'
 import { sql } from '../../../store/sql/sql.ts'
-import type { BegunTransaction, Store } from '../../../store/store.ts'
+import type { Transaction } from '../../../store/store.ts'
+import type { AttemptPhase } from '../attempts/single-attempt.ts'
 import type { CompensationCause } from '../execution/cancellation.ts'
 import type { StuckReason } from '../execution/saga-run.ts'
-import { insertDecision, readCalls } from '../journal/call-statements.ts'
-import { type Found, findSagaRow, insertCopy, restart } from '../journal/copy-saga.ts'
-import { planFork } from '../journal/fork-plan.ts'
-import { type JournalTree, planRetry } from '../journal/retry-plan.ts'
-import { type CallRow, newIncarnation, type SagaRow, STAGE } from '../journal/rows.ts'
+import { insertDecision } from '../journal/call-statements.ts'
+import { type JournalTree, readTrees } from '../journal/journal-tree.ts'
+import { restart } from '../journal/restart.ts'
+import { effectsOf, planRetry, type RetryPlan } from '../journal/retry-plan.ts'
+import { ABANDONED, type CallRow, STAGE } from '../journal/rows.ts'
+import { announceEnd } from '../journal/signals.ts'
 import { encodeSagaResult } from '../journal/value.ts'
-import { setWoken } from '../journal/wake-runners.ts'
+import { setWoken, wakeRunner } from '../journal/wake-runners.ts'
 
-/** Resumes a stuck saga and resets the attempt counts of its calls, or runs a failed saga again. */
-export function retrySaga(store: Store, id: string): Promise<void> {
-  return change(store, async (tx) => {
-    const saga = await lockSagaRow(tx, id)
-    if (saga.state === 'stuck') {
-      const refusal = refusalToResume(saga.reason)
-      if (refusal === undefined) return resume(tx, saga)
-      throw new HoldfastError('SAGA_STATE', { reason: adviseFork(refusal) })
-    }
-    if (saga.state !== 'failed' || !saga.hasGivenUp)
-      throw new HoldfastError('SAGA_STATE', { reason: `saga "${id}" is ${saga.state}, and has not given up` })
-    const refusal = await restart(tx, saga, { id, incarnation: newIncarnation() })
-    if (refusal !== undefined) throw new HoldfastError('SAGA_STATE', { reason: adviseFork(refusal) })
-  })
+export type OperatorRequest = { readonly acceptRepeats?: readonly string[] | undefined } & (
+  | { readonly action: 'sagas.retry'; readonly from?: string | undefined }
+  | { readonly action: 'sagas.skip'; readonly step?: string | undefined; readonly result?: unknown }
+  | { readonly action: 'sagas.compensate' | 'sagas.abandon' }
+)
+
+export type Decision = Refusal | Approval
+
+interface Refusal {
+  readonly refusal: string
+  /** Set if the action needs only the operator's consent to these repeats. */
+  readonly repeats?: readonly string[]
 }
 
-/** Resumes a stuck saga as if the failed call had succeeded. */
-export function skipStep(store: Store, id: string, result: unknown): Promise<void> {
-  return change(store, async (tx) => {
-    const saga = await lockStuck(tx, id)
-    const { position, phase } = JSON.parse(saga.reason ?? '{}') as Partial<StuckReason>
-    if (position === undefined)
-      throw new HoldfastError('SAGA_STATE', {
-        reason: `saga "${id}" does not have a failed call to skip; retry the saga, or force its compensation`,
-      })
-    const at = sql`incarnation = ${saga.incarnation} and position = ${position}`
-    const { table, dialect } = tx.store
-    if (phase === 'do' || phase === 'try')
-      await tx.execute(
-        sql`update ${table('saga_call')} set stage = ${STAGE.settled}, outcome = 'done', attempts = 0, failures = 0, settled_at_ms = ${dialect.nowMs},
-          result = ${encodeSagaResult('the result of a skipped step', result)} where ${at} and stage = ${STAGE.begun}`,
-      )
-    else
-      await tx.execute(
-        sql`update ${table('saga_call')} set stage = ${phase === 'confirm' ? STAGE.confirmed : STAGE.compensated}, attempts = 0, failures = 0,
-          finished_at_ms = ${dialect.nowMs} where ${at}`,
-      )
-    await resume(tx, saga)
-  })
+interface Approval {
+  /** One line for each effect that the action may repeat or leave. */
+  readonly warnings: readonly string[]
+  apply(tx: Transaction): Promise<void>
 }
 
-/** Makes a stuck saga compensate, even if it has passed its pivot. */
-export function forceCompensate(store: Store, id: string): Promise<void> {
-  return change(store, async (tx) => {
-    const saga = await lockStuck(tx, id)
-    const calls = await callsOf(tx, saga)
-    if (calls.some(({ kind }) => kind === 'compensate'))
-      throw new HoldfastError('SAGA_STATE', {
-        reason: `saga "${id}" is already compensating; retry it instead`,
-      })
-    const message = 'an operator forced the saga to compensate'
-    const error = { name: 'Operator', message, headline: message }
-    const cause: CompensationCause = { kind: 'cancelled', error }
-    await insertDecision(tx, saga.incarnation, JSON.stringify(cause))
-    await resume(tx, saga)
-  })
+/** @throws SAGA_NOT_FOUND, or SAGA_STATE if the action is refused. Nothing has changed then. */
+export async function actOnSaga(tx: Transaction, id: string, request: OperatorRequest): Promise<void> {
+  const decision = decide(await lockTree(tx, id), request)
+  if ('refusal' in decision) throw new HoldfastError('SAGA_STATE', { reason: decision.refusal })
+  await decision.apply(tx)
 }
 
-/**
- * Copies an ended or stuck saga to a new saga, which continues at the call `from`. The new saga takes over
- * the effects of the earlier calls, so the original ends permanently. Calls that were compensated run again.
- */
-export function fork(
-  store: Store,
-  id: string,
-  { from, newId }: { from?: string | undefined; newId: string },
-): Promise<void> {
-  return change(store, async (tx) => {
-    const saga = await lockSagaRow(tx, id)
-    const waitsForCode = saga.mismatchedAtMs !== null // the caller excludes sagas that a runner has in memory
-    const recorded: Partial<StuckReason> & { continuedAs?: string } = JSON.parse(
-      saga.reason?.startsWith('{') ? saga.reason : '{}',
-    )
-    if (!saga.hasEnded && saga.state !== 'stuck' && !waitsForCode)
-      throw new HoldfastError('SAGA_STATE', {
-        reason: `saga "${id}" is ${saga.state}; only a saga that has ended or is stuck can be forked`,
-      })
-    const { continuedAs, phase: stuckIn } = recorded
-    if (continuedAs !== undefined)
-      throw new HoldfastError('SAGA_STATE', {
-        reason: `saga "${id}" was already forked and continued as "${continuedAs}"`,
-      })
-    const calls = await callsOf(tx, saga)
-    const hasCompensated = calls.some(({ kind }) => kind === 'compensate')
-    if (!saga.hasEnded && (hasCompensated || stuckIn === 'compensate' || stuckIn === 'cancel'))
-      throw new HoldfastError('SAGA_STATE', {
-        reason: `saga "${id}" has not finished a compensation; retry it or skip the step first`,
-      })
-    if (saga.parentId !== null && (await isUnfinished(tx, saga.parentId)))
-      throw new HoldfastError('SAGA_STATE', {
-        reason: `saga "${id}" cannot be forked before its parent "${saga.parentId}" has ended`,
-      })
-    if (from !== undefined && !calls.some(({ step }) => step === from)) throw noStep(id, from, calls)
-    await insertCopy(tx, saga, { id: newId, incarnation: newIncarnation() }, planFork(calls, from))
-    const reason = JSON.stringify({ name: 'Fork', message: `continued as "${newId}"`, continuedAs: newId })
-    const { table, dialect } = store
-    await tx.execute(
-      sql`update ${table('saga')} set reason = ${reason}, mismatched_at_ms = null, state = case when ended_at_ms is null then 'failed' else state end,
-        ended_at_ms = coalesce(ended_at_ms, ${dialect.nowMs}) where id = ${id}`,
-    )
-  })
+export function decide(saga: JournalTree, request: OperatorRequest): Decision {
+  if (saga.isErased) return { refusal: 'cannot run again, because its data was erased' }
+  switch (request.action) {
+    case 'sagas.retry':
+      return decideRetry(saga, request.from, request.acceptRepeats)
+    case 'sagas.skip':
+      return decideSkip(saga, request)
+    case 'sagas.compensate':
+      return decideCompensation(saga)
+    case 'sagas.abandon':
+      return decideAbandonment(saga)
+  }
 }
 
-export const ERASED_REFUSAL = 'cannot run again, because its data was erased'
-
-/** No key protects the writes that a callback has committed by itself. */
-function refusalToResume(reason: string | null): string | undefined {
-  const { code, during } = parseError(reason ?? '')
-  return code === 'TRANSACTION_ENDED'
-    ? `${during} may have committed by itself, in which case you must skip it`
-    : undefined
-}
-
-export function refusalToRetry(tree: JournalTree & { readonly reason: string | null }): string | undefined {
-  return tree.state === 'failed' ? planRetry(tree).refusal : refusalToResume(tree.reason)
-}
-
-export function adviseFork(refusal: string): string {
-  return `cannot be retried: ${refusal}; "holdfast sagas fork" can continue it`
-}
-
-async function callsOf(tx: BegunTransaction, { incarnation }: SagaRow): Promise<CallRow[]> {
-  return (await readCalls(tx, [incarnation])).get(incarnation) ?? []
-}
-
-const change = (store: Store, work: (tx: BegunTransaction) => Promise<void>): Promise<void> =>
-  store.transaction(work, { isolation: 'read-committed' })
-
-async function lockSagaRow(tx: BegunTransaction, id: string): Promise<Found> {
-  const saga = await findSagaRow(tx, id)
+async function lockTree(tx: Transaction, id: string): Promise<JournalTree> {
+  const { table, dialect } = tx.store
+  await tx.query(sql`select 1 from ${table('saga')} where id = ${id}${dialect.forUpdate()}`)
+  const [saga] = await readTrees(tx, [id])
   if (saga === undefined) throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
-  if (saga.isErased) throw new HoldfastError('SAGA_STATE', { reason: `saga "${id}" ${ERASED_REFUSAL}` })
   return saga
 }
 
-async function isUnfinished(tx: BegunTransaction, id: string): Promise<boolean> {
-  const rows = await tx.query(
-    sql`select 1 from ${tx.store.table('saga')} where id = ${id} and ended_at_ms is null`,
-  )
-  return rows.length > 0
+// --- retry -------------------------------------------------------------------------------------------------
+
+function decideRetry(saga: JournalTree, from: string | undefined, accepted?: readonly string[]): Decision {
+  if (saga.hasEnded && saga.parentId !== null) return refuseEndedChild(saga, from)
+  if (from !== undefined)
+    return saga.hasEnded || saga.state === 'stuck' || saga.waitsForCode
+      ? approveRestart(planRetry(saga, { from }), accepted)
+      : { refusal: `is ${saga.state}; only a saga that has ended, is stuck or waits for code can go back` }
+  if (saga.state === 'stuck') {
+    const { code, during } = parseError(saga.reason ?? '')
+    // No key protects the writes that a callback has committed by itself.
+    return code === 'TRANSACTION_ENDED'
+      ? {
+          refusal: `cannot be retried: ${during} may have committed by itself, in which case you must skip it`,
+        }
+      : { warnings: [], apply: (tx) => resume(tx, saga) }
+  }
+  if (saga.hasGivenUp) return approveRestart(planRetry(saga), accepted)
+  if (saga.hasEnded || saga.waitsForCode) {
+    const state = saga.hasEnded ? `is ${saga.state}, and has not given up` : 'waits for matching code'
+    return { refusal: `${state}; to run it again, name the first step with --from` }
+  }
+  if (failingCalls(saga).length === 0)
+    return { refusal: `is ${saga.state}, and none of its calls is failing` }
+  return saga.isHeld ? ATTEMPT_RUNS : { warnings: [], apply: (tx) => tryNow(tx, saga) }
 }
 
-async function lockStuck(tx: BegunTransaction, id: string): Promise<Found> {
-  const saga = await lockSagaRow(tx, id)
-  if (saga.state !== 'stuck')
-    throw new HoldfastError('SAGA_STATE', { reason: `saga "${id}" is ${saga.state}, not stuck` })
-  return saga
+/** The parent has received the child's outcome, so the two can only go back together. */
+function refuseEndedChild({ id, parentId }: JournalTree, from: string | undefined): Refusal {
+  const step = `${id.slice(String(parentId).length + 1)}/${from}`
+  return {
+    refusal: `is a child; retry its parent "${parentId}"${from === undefined ? '' : ` from "${step}"`}`,
+  }
 }
 
-async function resume(tx: BegunTransaction, { id, incarnation }: Found): Promise<void> {
+const ATTEMPT_RUNS: Refusal = {
+  refusal:
+    'has an attempt that is running or about to begin; try again, or first pause its kind with "holdfast workers pause"',
+}
+
+function approveRestart(plan: RetryPlan, accepted: readonly string[] = []): Decision {
+  const { saga, refusal, repeats } = plan
+  if (refusal !== undefined) return { refusal: `cannot be retried: ${refusal}` }
+  const open = repeats.filter((step) => !accepted.includes(step))
+  if (open.length > 0) {
+    const names = open.map((step) => `"${step}"`).join(', ')
+    return {
+      refusal: `may repeat the effect of ${names}, which was not compensated; check each, then accept it with --accept-repeat`,
+      repeats,
+    }
+  }
+  const warnings = repeats.map((step) => `"${step}" was not compensated, and may take effect a second time`)
+  // An unfinished saga keeps its place before the newer sagas of its key.
+  if (saga.isDebounced && saga.hasEnded)
+    warnings.push('is debounced, but runs with its old input, and may overwrite the work of a newer start')
+  return { warnings, apply: (tx) => restart(tx, plan) }
+}
+
+/** Ends the delay before the next attempt. */
+async function tryNow(tx: Transaction, { id, incarnation, name }: JournalTree): Promise<void> {
   const { table } = tx.store
   await tx.execute(
-    sql`update ${table('saga_call')} set attempts = 0, failures = 0, due_at_ms = null where incarnation = ${incarnation} and attempts > 0`,
+    sql`update ${table('saga_call')} set due_at_ms = null where incarnation = ${incarnation} and attempts > 0`,
+  )
+  await tx.execute(sql`update ${table('saga')} set ${setWoken(tx.store)} where id = ${id}`)
+  wakeAfter(tx, () => wakeRunner(tx.store, name))
+}
+
+/** Gives the calls of a stuck saga their attempts back. */
+async function resume(tx: Transaction, saga: JournalTree): Promise<void> {
+  const { table } = tx.store
+  const { id, incarnation } = saga
+  await tryNow(tx, saga)
+  await tx.execute(
+    sql`update ${table('saga_call')} set attempts = 0, failures = 0 where incarnation = ${incarnation} and attempts > 0`,
   )
   await tx.execute(
-    sql`update ${table('saga')} set ${setWoken(tx.store)}, reason = null, crashes = 0, state = case when exists (select 1 from
-      ${table('saga_call')} where incarnation = ${incarnation} and kind = 'compensate') then 'compensating' else 'running' end where id = ${id}`,
+    sql`update ${table('saga')} set reason = null, crashes = 0, state = case when exists (select 1 from ${table('saga_call')}
+      where incarnation = ${incarnation} and kind = 'compensate') then 'compensating' else 'running' end where id = ${id}`,
   )
 }
 
-function noStep(id: string, step: string, calls: readonly CallRow[]): HoldfastError<'SAGA_STATE'> {
-  const steps = [...new Set(calls.filter(({ step }) => step !== '').map(({ step }) => `"${step}"`))]
-  return new HoldfastError('SAGA_STATE', {
-    reason: `saga "${id}" has not made a call named "${step}"; its calls are ${steps.join(', ') || 'none yet'}`,
-  })
+// --- skip --------------------------------------------------------------------------------------------------
+
+/** The `error` of a call whose result an operator has given. */
+const SKIPPED = JSON.stringify({ name: 'Skipped', message: 'an operator has skipped this call' })
+
+interface FailingCall {
+  readonly row: CallRow
+  readonly phase: AttemptPhase
+}
+
+/** Returns the call on which the saga is stuck, or the calls that it is still retrying. */
+export function failingCalls({ state, hasEnded, reason, calls }: JournalTree): FailingCall[] {
+  if (hasEnded) return []
+  if (state === 'stuck') {
+    const { position, phase } = parseError(reason ?? '') as StuckReason
+    return calls.flatMap((row) => (row.position === position ? { row, phase: phase as AttemptPhase } : []))
+  }
+  return calls.flatMap((row) =>
+    row.attempts > 0 && row.failure !== undefined ? { row, phase: JSON.parse(row.failure).phase } : [],
+  )
+}
+
+function decideSkip(
+  saga: JournalTree,
+  { step, result, acceptRepeats }: Extract<OperatorRequest, { action: 'sagas.skip' }>,
+): Decision {
+  const isNamed = (row: CallRow): boolean => row.step === (step ?? row.step)
+  const text = encodeSagaResult('the result of a skipped step', result)
+  const [failing, ...others] = failingCalls(saga).filter(({ row }) => isNamed(row))
+  if (failing === undefined) {
+    const skipped = saga.calls.findLast((row) => row.error === SKIPPED && isNamed(row))
+    if (skipped !== undefined && (step !== undefined || saga.hasGivenUp))
+      return decideCorrection(saga, { ...skipped, result: text }, acceptRepeats)
+    const call = step === undefined ? 'a failed call' : `a failed call named "${step}"`
+    return { refusal: `does not have ${call} to skip; see its actions with "holdfast sagas show"` }
+  }
+  if (others.length > 0) {
+    const names = [failing, ...others].map(({ row }) => `"${row.step}"`).join(', ')
+    return { refusal: `has several failing calls; choose one of ${names} with --step` }
+  }
+  if (saga.isHeld) return ATTEMPT_RUNS
+  const { row, phase } = failing
+  const risk =
+    row.stage === STAGE.begun
+      ? 'counts as done, whether or not it took effect'
+      : `keeps its effect, without its ${phase}`
+  return {
+    warnings: (row.stage === STAGE.begun ? [row.step] : effectsOf(saga, row)).map(
+      (name) => `"${name}" ${risk}`,
+    ),
+    async apply(tx) {
+      await markSkipped(tx, saga, failing, text)
+      await (saga.state === 'stuck' ? resume(tx, saga) : tryNow(tx, saga))
+    },
+  }
+}
+
+function markSkipped(tx: Transaction, saga: JournalTree, { row, phase }: FailingCall, result: string | null) {
+  const { table, dialect } = tx.store
+  const outcome =
+    row.stage === STAGE.begun
+      ? sql`stage = ${STAGE.settled}, outcome = 'done', result = ${result}, error = ${SKIPPED}, settled_at_ms = ${dialect.nowMs}`
+      : sql`stage = ${phase === 'confirm' ? STAGE.confirmed : STAGE.compensated}, finished_at_ms = ${dialect.nowMs}`
+  return tx.execute(
+    sql`update ${table('saga_call')} set ${outcome}, attempts = 0, failures = 0, due_at_ms = null
+      where incarnation = ${saga.incarnation} and position = ${row.position}`,
+  )
+}
+
+/** Replaces the result of an earlier skip. The calls that the code has made with the wrong result are dropped. */
+function decideCorrection(saga: JournalTree, corrected: CallRow, accepted?: readonly string[]): Decision {
+  if (saga.hasEnded && saga.parentId !== null) return refuseEndedChild(saga, corrected.step)
+  if (saga.isHeld) return ATTEMPT_RUNS
+  const calls = saga.calls.map((row) => (row.position === corrected.position ? corrected : row))
+  const plan = planRetry({ ...saga, calls }, { corrected })
+  if (plan.refusal === undefined && !plan.kept.some(({ position }) => position === corrected.position))
+    return {
+      refusal: `has compensated "${corrected.step}" or an earlier call since the skip; retry it instead`,
+    }
+  const decision = approveRestart(plan, accepted)
+  if ('refusal' in decision) return decision
+  return { ...decision, warnings: [`"${corrected.step}" gets the new result`, ...decision.warnings] }
+}
+
+// --- compensate and abandon --------------------------------------------------------------------------------
+
+/** Makes a stuck saga compensate, even if it has passed its pivot. */
+function decideCompensation(saga: JournalTree): Decision {
+  if (saga.state !== 'stuck') return { refusal: `is ${saga.state}, not stuck` }
+  if (saga.calls.some(({ kind }) => kind === 'compensate'))
+    return { refusal: 'is already compensating; retry it instead' }
+  const pivot = saga.calls.find(({ kind, outcome }) => kind === 'pivot' && outcome !== 'refused')
+  const riskOf = ({ beginOrder, stage }: CallRow): string =>
+    beginOrder >= (pivot?.beginOrder ?? Infinity) || stage === STAGE.confirmed
+      ? 'keeps its effect'
+      : 'keeps its effect unless it has a compensation'
+  return {
+    warnings: saga.calls.flatMap((row) => effectsOf(saga, row).map((step) => `"${step}" ${riskOf(row)}`)),
+    async apply(tx) {
+      const error = byOperator('Operator', 'an operator forced the saga to compensate')
+      await insertDecision(
+        tx,
+        saga.incarnation,
+        JSON.stringify({ kind: 'cancelled', error } satisfies CompensationCause),
+      )
+      await resume(tx, saga)
+    },
+  }
+}
+
+/** Ends a saga without its code. This is the exit from every state, also if the code no longer exists. */
+function decideAbandonment(saga: JournalTree): Decision {
+  if (saga.hasEnded) return { refusal: `is already ${saga.state}` }
+  const effects = saga.calls.flatMap((row) => effectsOf(saga, row))
+  return {
+    warnings: [
+      ...effects.map((step) => `"${step}" is not compensated, and keeps any effect that it has`),
+      ...(saga.isHeld ? ['is in the memory of a worker, whose current attempt may still take effect'] : []),
+    ],
+    apply: (tx) => abandon(tx, saga),
+  }
+}
+
+/** The new epoch rejects the writes of a runner that has the saga in memory. */
+async function abandon(tx: Transaction, saga: JournalTree): Promise<void> {
+  const { table, dialect } = tx.store
+  const reason = JSON.stringify(
+    byOperator(ABANDONED, 'an operator abandoned the saga without compensating it'),
+  )
+  await tx.execute(
+    sql`update ${table('saga')} set state = 'cancelled', reason = ${reason}, ended_at_ms = ${dialect.nowMs}, epoch = epoch + 1,
+      held_epoch = null, due_at_ms = null, mismatched_at_ms = null, interruptions = 0 where id = ${saga.id}`,
+  )
+  await announceEnd(tx, saga, { state: 'cancelled', output: null, reason })
+  for (const { id } of [...saga.children.values()].filter(({ hasEnded }) => !hasEnded)) {
+    const child = await lockTree(tx, id)
+    if (!child.hasEnded) await abandon(tx, child)
+  }
+}
+
+function byOperator(name: string, message: string): ErrorRecord {
+  return { name, message, headline: message }
 }

@@ -10,17 +10,17 @@ import type { CallRow } from '../journal/rows.ts'
  * Identifies a call across runs. The position cannot be used: after the store has lost commits, concurrent
  * calls may be made in another order.
  */
-type CallIdentity = Pick<CallRow, 'kind' | 'step' | 'inputHash'>
+type CallIdentity = Pick<CallRow, 'kind' | 'step' | 'inputHash' | 'caller'>
 
 const KEEP_MS = 600_000
 
 const attempts = new Map<string, Promise<unknown>>()
 
-const keyOf = (incarnation: number, { kind, step, inputHash }: CallIdentity): string =>
-  `${incarnation}/${kind}/${inputHash}/${step}`
+const keyOf = (identity: string, { kind, step, inputHash, caller }: CallIdentity): string =>
+  `${caller ?? identity}/${kind}/${inputHash}/${step}`
 
-function keepAttempt(incarnation: number, call: CallIdentity, attempt: Promise<unknown>): void {
-  const key = keyOf(incarnation, call)
+function keepAttempt(identity: string, call: CallIdentity, attempt: Promise<unknown>): void {
+  const key = keyOf(identity, call)
   attempts.set(key, attempt)
   unref(
     setTimeout(() => {
@@ -29,8 +29,8 @@ function keepAttempt(incarnation: number, call: CallIdentity, attempt: Promise<u
   )
 }
 
-export function takeAttempt(incarnation: number, call: CallIdentity): Promise<unknown> | undefined {
-  const key = keyOf(incarnation, call)
+export function takeAttempt(identity: string, call: CallIdentity): Promise<unknown> | undefined {
+  const key = keyOf(identity, call)
   const attempt = attempts.get(key)
   attempts.delete(key)
   return attempt
@@ -45,8 +45,8 @@ const abandoned = new Map<string, Set<Promise<unknown>>>()
 /** An abandoned attempt is tracked for at most one day. */
 const ABANDONED_MS = 86_400_000
 
-export function abandonAttempt(incarnation: number, call: CallIdentity, attempt: Promise<unknown>): void {
-  const key = keyOf(incarnation, call)
+export function abandonAttempt(identity: string, call: CallIdentity, attempt: Promise<unknown>): void {
+  const key = keyOf(identity, call)
   abandoned.set(key, (abandoned.get(key) ?? new Set<Promise<unknown>>()).add(attempt))
   const forget = (): void => {
     clearTimeout(timer)
@@ -57,8 +57,8 @@ export function abandonAttempt(incarnation: number, call: CallIdentity, attempt:
   attempt.then(forget, forget)
 }
 
-export function abandonedAttempts(incarnation: number, call: CallIdentity): Promise<unknown>[] {
-  return [...(abandoned.get(keyOf(incarnation, call)) ?? [])]
+export function abandonedAttempts(identity: string, call: CallIdentity): Promise<unknown>[] {
+  return [...(abandoned.get(keyOf(identity, call)) ?? [])]
 }
 
 /** The attempts of one run whose results are not durable yet, by the position of their call. */
@@ -76,7 +76,7 @@ export class OpenAttempts extends Map<
   }
 
   /** Leaves the attempts to the saga's next run in this process. */
-  keep(incarnation: number): void {
-    for (const { call, attempt } of this.values()) keepAttempt(incarnation, call, attempt)
+  keep(identity: string): void {
+    for (const { call, attempt } of this.values()) keepAttempt(identity, call, attempt)
   }
 }

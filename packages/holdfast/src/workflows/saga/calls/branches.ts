@@ -18,7 +18,7 @@ import {
 import { callsUnder } from '../execution/compensate.ts'
 import type { SagaRun } from '../execution/saga-run.ts'
 import { REPLAYED } from '../execution/timeline.ts'
-import { type CallRow, STAGE } from '../journal/rows.ts'
+import { STAGE } from '../journal/rows.ts'
 import { hashValue } from '../journal/value.ts'
 import { compensateFirst, settledAs } from './perform.ts'
 
@@ -126,7 +126,7 @@ async function runBranches(
   })
   await run.pause(Promise.race([decided.promise, Promise.all(running)]))
   for (const [i, { nested }] of call.row === undefined ? [] : parts.entries())
-    await checkReplayed(nested, row, running[i] as Promise<void>)
+    await checkReplayed(nested, running[i] as Promise<void>)
   if (decider === undefined) {
     if (!branch.signal.aborted) settle(null)
     return { outcomes, decider }
@@ -140,14 +140,7 @@ async function runBranches(
 }
 
 /** Resolves if the branch has made all its recorded calls. A closed branch may still be on its way to them. */
-async function checkReplayed(
-  { run, path, signal }: BranchPosition,
-  row: CallRow,
-  running: Promise<void>,
-): Promise<void> {
-  // A fork can copy the calls of a loser without their order, so the replay may not reach them.
-  if (signal.aborted && row.caller !== null)
-    for (const { position } of callsUnder(run, [path])) run.calls.replay(position)
+async function checkReplayed({ run, path, signal }: BranchPosition, running: Promise<void>): Promise<void> {
   // A branch can end without awaiting a nested `s.all`, whose branches then make their calls later.
   const depth = { isNested: signal.aborted }
   if (run.calls.firstUnreplayed(path, depth) !== undefined) await run.pause(running)

@@ -11,10 +11,9 @@ import type { AnySaga, ChildOptions, ChildSaga } from '../definition.ts'
 import { never } from '../execution/active-calls.ts'
 import type { BranchPosition, PositionedCall } from '../execution/branch-position.ts'
 import type { SagaRun } from '../execution/saga-run.ts'
-import { findSagaRow, restart } from '../journal/copy-saga.ts'
 import { NEVER_STARTED } from '../journal/journal-tree.ts'
-import { RETRY_CHILD } from '../journal/retry-plan.ts'
-import { type CallRow, childOf, childOfCall, type NewSaga, type SagaEnd, STAGE } from '../journal/rows.ts'
+import { removeFormerChild } from '../journal/restart.ts'
+import { type CallRow, childOf, type NewSaga, type SagaEnd, STAGE } from '../journal/rows.ts'
 import { endOfChild, insertSignal } from '../journal/signals.ts'
 import { insertSagas } from '../journal/start-statements.ts'
 import { encodeSagaValue, hashValue } from '../journal/value.ts'
@@ -60,11 +59,9 @@ export function callChild(
       ['boolean', 'function'].includes(typeof compensate) || 'compensate must be a function or a boolean',
     )
     let { row } = call
-    const isRetried = row?.stage === STAGE.begun && row.result === RETRY_CHILD
-    const child = row === undefined || isRetried ? childOf(run.row, call.step) : childOfCall(run.row, row)
+    const child = childOf(run.row, call.step)
     const text = encodeSagaValue(`input of saga "${child.id}"`, input)
     if (!branch.isSameInput(call, hashValue(text))) return never()
-    if (isRetried) row = await retryChild(branch, row as CallRow, child)
     const instead = typeof compensate === 'function' ? wrapCompensation(compensate, input) : undefined
     run.reversals.set(call.position, {
       policy: resolvePolicy(compensateRetry, COMPENSATION_ATTEMPTS),
@@ -104,46 +101,23 @@ async function beginChild(
   }
   await mayBegin(branch)
   const row = branch.newRow(call, { inputHash })
-  if (!('error' in start)) return commitWith(run, row, (tx) => startChild(tx, run, start))
+  if (!('error' in start)) {
+    run.put(row)
+    run.addStatement((tx) => startChild(tx, run, start))
+    await run.durable()
+    wakeRunners(run.env.store)
+    return row
+  }
   if (!branch.forward)
     return run.put({ ...settledAs(branch, row, 'refused', start.error), result: NEVER_STARTED })
   run.stuck(start.error, undefined)
   return never()
 }
 
-/** Retries a child that has left effects. That happens only now, because the parent's earlier calls come first. */
-async function retryChild(branch: BranchPosition, row: CallRow, child: Child): Promise<CallRow> {
-  const { run } = branch
-  const former = childOfCall(run.row, row)
-  await mayBegin(branch)
-  // The journal accepts the write only with a higher number of attempts.
-  return commitWith(run, { ...row, result: null, caller: null, attempts: row.attempts + 1 }, async (tx) => {
-    if ((await findSagaRow(tx, child.id))?.incarnation === child.incarnation) return // the batch was resent
-    const found = await findSagaRow(tx, former.id)
-    const reason =
-      found?.incarnation === former.incarnation
-        ? await restart(tx, found, { ...child, parentId: run.id, parentIncarnation: run.row.incarnation })
-        : 'it was deleted'
-    if (reason !== undefined)
-      throw new HoldfastError('UNSUPPORTED', { reason: `cannot retry saga "${former.id}": ${reason}` })
-  })
-}
-
-async function commitWith(
-  run: SagaRun,
-  given: CallRow,
-  work: (tx: Transaction) => Promise<void>,
-): Promise<CallRow> {
-  const row = run.put(given)
-  run.addStatement(work)
-  await run.durable()
-  wakeRunners(run.env.store)
-  return row
-}
-
 /** If the id is taken, the parent receives that as the failure of its child. */
 async function startChild(tx: Transaction, { row }: SagaRun, child: NewSaga): Promise<void> {
-  if ((await insertSagas(tx, [child])).size > 0) return
+  const epoch = child.retryId === null ? 0n : await removeFormerChild(tx, child)
+  if ((await insertSagas(tx, [{ ...child, epoch }])).size > 0) return
   const error = new HoldfastError('SAGA_ID_TAKEN', {
     sagaId: child.id,
     reason: 'another saga already uses the id of this child saga',

@@ -7,6 +7,7 @@ import { never } from '../execution/active-calls.ts'
 import type { BranchPosition, PositionedCall } from '../execution/branch-position.ts'
 import type { SagaRun } from '../execution/saga-run.ts'
 import { type CallRow, STAGE } from '../journal/rows.ts'
+import { replyName } from '../journal/signals.ts'
 import { encodeSagaResult, hashValue } from '../journal/value.ts'
 import { type MessageExtras, stepMessage } from '../message-step.ts'
 import {
@@ -90,9 +91,9 @@ async function publishAndWait(
   if (row.stage === STAGE.begun) {
     row = { ...row, result: null }
     const { timeoutMs } = reply ?? {}
-    const signalName = `reply:${call.step}`
     const untilMs = timeoutMs === undefined ? null : row.beganAtMs + timeoutMs
     const caller = row.caller ?? run.identity
+    const signalName = replyName(run.row, caller, call.step)
     const collect = async (dueMs: number) =>
       reply?.on[INTERNALS].collect?.(caller, run.env.guard, run.env.nowMs() - dueMs)
     run.mailbox.replySources.add(collect)

@@ -13,7 +13,7 @@
 import * as v from 'valibot'
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { errorJson } from '../../../core/error-record.ts'
-import { isHoldfastError } from '../../../core/errors/errors.ts'
+import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
 import { checkArguments, isObject, show } from '../../../core/validation/arguments.ts'
 import { decodeResult } from '../../../core/validation/codec.ts'
 import { durationMs, flag, resolveOptions } from '../../../core/validation/option-schemas.ts'
@@ -166,11 +166,20 @@ async function recordBegin(
   await mayBegin(branch)
   const row = branch.newRow(call, { inputHash: hash })
   if (close !== undefined) return row
-  branch.run.put(row)
-  await branch.run.durable()
+  const { run } = branch
+  if (row.kind !== 'pivot') {
+    run.put(row)
+    await run.durable()
+  } else if (!(await run.decide(row))) {
+    run.cancellation.request('cancellation')
+    // If the code has ended without awaiting the pivot, the run takes no more requests.
+    run.cancellation.abortCalls(
+      new HoldfastError('SAGA_CANCELLED', { sagaId: run.id, reason: 'it was cancelled' }),
+    )
+  }
   if (!branch.signal.aborted) return row
   // The branch was aborted before the first attempt.
-  return branch.run.put(settledAs(branch, row, 'refused', branch.signal.reason))
+  return run.put(settledAs(branch, row, 'refused', branch.signal.reason))
 }
 
 /**
@@ -241,7 +250,7 @@ async function awaitLateAttempt(
   { run }: BranchPosition,
   row: CallRow,
 ): Promise<RetryLoopResult<unknown> | undefined> {
-  const running = takeAttempt(run.row.incarnation, row)
+  const running = takeAttempt(run.identity, row)
   if (running === undefined) return undefined
   const timeout = new AbortController()
   try {

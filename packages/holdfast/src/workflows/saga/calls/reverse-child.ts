@@ -9,7 +9,7 @@ import { retryStatement } from '../execution/retry-statement.ts'
 import type { SagaRun } from '../execution/saga-run.ts'
 import { insertDecision } from '../journal/call-statements.ts'
 import type { CallRow, SagaEnd } from '../journal/rows.ts'
-import { requestCancel } from '../journal/signals.ts'
+import { cancelChild } from '../journal/signals.ts'
 import { setWoken } from '../journal/wake-runners.ts'
 import { wakeRunners } from '../local-runners.ts'
 
@@ -55,7 +55,7 @@ export async function reverseChild(
       await ask('reopen a child saga', (tx) => reopen(tx, child))
     } else if (found.state === 'running' && !isCancelled) {
       isCancelled = true
-      await ask('cancel a child saga', (tx) => requestCancel(tx, child.id))
+      await ask('cancel a child saga', (tx) => cancelChild(tx, child.id))
     } else if (run.wakeCount === wakeCount)
       await run.wait(undefined, `the end of saga "${child.id}"`, neverAborted())
   }

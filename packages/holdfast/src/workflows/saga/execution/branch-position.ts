@@ -4,7 +4,7 @@ import { parseError, restoreError } from '../../../core/error-record.ts'
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import { checkArguments, isName } from '../../../core/validation/arguments.ts'
 import { runningStep } from '../attempts/single-attempt.ts'
-import { type CallKind, type CallRow, STAGE } from '../journal/rows.ts'
+import { type CallKind, type CallRow, STAGE, sagaIdentity } from '../journal/rows.ts'
 import { never } from './active-calls.ts'
 import type { SagaRun } from './saga-run.ts'
 
@@ -60,8 +60,6 @@ export class BranchPosition {
   readonly #names = new Map<string, number>()
   /** Rejects the calls whose outcome the code has not received, by position. */
   readonly #undelivered = new Map<string, (reason: unknown) => void>()
-  /** Offers the outcomes again that were held back. See `#wouldOvertake`. */
-  readonly #held: (() => void)[] = []
 
   constructor(run: SagaRun, { path, signal, forward, lastMs }: BranchPositionOptions) {
     this.run = run
@@ -100,11 +98,6 @@ export class BranchPosition {
       assertName(kind, name)
       call = this.#next(kind, name)
       if (call.row !== undefined && !this.#matchesRow(call, call.row)) return never()
-      if (call.row === undefined && run.calls.unreached.has(call.step) && !this.signal.aborted) {
-        // The code has taken another path since a retry. As a new call, this one would repeat its effect.
-        this.#changed(call, `"${call.step}" at another position`, `${kind} "${call.step}"`)
-        return never()
-      }
     } catch (error) {
       const rejected = Promise.reject(error)
       rejected.catch(() => {})
@@ -136,18 +129,13 @@ export class BranchPosition {
           if (!isRecorded && !this.#undelivered.delete(position)) return
           if (row !== undefined) this.#noteDelivery(position, isRecorded)
           settle()
-          for (const offer of this.#held.splice(0)) offer()
         }
         // A call without a row was invalid, and fails at the same point in every run.
         if (row === undefined || (signal.aborted && !isRecorded)) deliver()
         else if (isRecorded) run.timeline.repeat(position, deliver)
         else {
           const atMs = WAITS.has(row.kind) ? run.timeline.nowMs : (row.settledAtMs ?? 0)
-          const offer = (): void =>
-            run.timeline.add({ atMs, rank: -1, signal }, () =>
-              this.#wouldOvertake(row) ? this.#hold(row, offer) : deliver(),
-            )
-          offer()
+          run.timeline.add({ atMs, rank: -1, signal }, deliver)
         }
         run.leave()
       }
@@ -157,25 +145,6 @@ export class BranchPosition {
       )
       run.openCalls.set(position, ended)
     })
-  }
-
-  /** True if a fork must deliver another outcome first, so that the kept calls ahead get their positions. */
-  #wouldOvertake({ position, deliveryOrder, caller, outcome }: CallRow): boolean {
-    const ranks = this.run.calls.originalRanks
-    if (ranks.size === 0 || deliveryOrder > 0) return false
-    if (caller === null && outcome !== 'done') return false // a new failure leaves the original's path anyway
-    const rankOf = (at: string): number => ranks.get(at) ?? Infinity
-    return (
-      [...this.#undelivered.keys()].some((other) => rankOf(other) < rankOf(position)) && this.#hasRowsAhead()
-    )
-  }
-
-  /** A sleep that the original did not finish may be a time limit, so the fork fails instead of waiting. */
-  #hold({ kind, step, position }: CallRow, offer: () => void): void {
-    this.#held.push(offer)
-    if (kind !== 'sleep' || this.run.calls.originalRanks.has(position)) return
-    const reason = `"${step}" ended in the fork before a call that ended first in the original`
-    this.run.cancellation.fail(new HoldfastError('SAGA_STATE', { reason }))
   }
 
   #noteDelivery(position: string, isRecorded: boolean): void {
@@ -246,7 +215,7 @@ export class BranchPosition {
       position,
       idsDrawn: this.#drawn,
       madeAfter,
-      row: this.run.calls.reach(position, madeAfter),
+      row: this.run.calls.replay(position),
     }
   }
 
@@ -269,26 +238,7 @@ export class BranchPosition {
     return false
   }
 
-  /**
-   * Fails the saga if a new failure has led its code away from a call that a retry has kept. No deploy would
-   * resolve that mismatch. The kept call stays unreached, so the saga can be retried again.
-   * @throws the reason of `signal` in that case, or if the branch was aborted before
-   */
-  #failIfDiverted(call: PositionedCall): void {
-    const { calls, cancellation } = this.run
-    const kept = calls.unreached.get((call.row ?? call).step)
-    if (kept === undefined) return
-    calls.set(kept)
-    this.signal.throwIfAborted()
-    const failed = calls.lastNewFailure(call.madeAfter)
-    if (failed === undefined) return
-    const reason = `"${failed.step}" failed after a retry or fork, and the code took another path than the one to "${kept.step}"`
-    cancellation.fail(new HoldfastError('SAGA_STATE', { reason }))
-    this.signal.throwIfAborted()
-  }
-
   #changed(call: PositionedCall, recorded: string, called: string): void {
-    this.#failIfDiverted(call)
     const where = this.path === '' ? 'the saga' : `branch "${this.path.slice(0, -1)}"`
     const location = `call ${call.position.slice(this.path.length)} of ${where}`
     this.run.codeChanged(location, recorded, called)
@@ -372,7 +322,7 @@ export class BranchPosition {
     return false
   }
 
-  /** Returns pseudo-random bytes that are the same on every replay. */
+  /** Returns pseudo-random bytes that are the same on every replay, also after a retry. */
   draw(): Buffer {
     const { identity, row } = this.run
     const work = runningStep.getStore()
@@ -381,7 +331,7 @@ export class BranchPosition {
     else this.#drawn += 1
     const seed = isInside
       ? `${work.key}\n${work.drawn}`
-      : `${row.continues ?? identity}\n${this.path}\n${this.#drawn}`
+      : `${sagaIdentity(row.id, row.incarnation)}\n${this.path}\n${this.#drawn}`
     return createHash('sha256').update(seed).digest()
   }
 }

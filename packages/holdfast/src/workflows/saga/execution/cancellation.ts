@@ -1,14 +1,15 @@
 /**
- * Decides whether a cancellation request or a timeout aborts a run. That depends on the saga's pivot:
+ * Decides whether a cancellation request or a time-out aborts a run. That depends on the saga's pivot:
  * - `ahead`: the pivot has not begun or has failed. Cancelling aborts all calls and starts compensation.
  * - `begun`: the pivot is running. The request takes effect only if the pivot fails. Compensating now would
  *   be unsafe, because the pivot might still succeed and cannot be undone.
  * - `passed`: the pivot has succeeded, or the saga has begun to confirm. Requests are ignored.
  *
+ * A request may be on its way while the run decides, so the store has the last word: see `SagaRun.decide`.
  * The compensation itself is in compensate.ts.
  */
 import { setMaxListeners } from 'node:events'
-import { type ErrorRecord, recordError } from '../../../core/error-record.ts'
+import { type ErrorRecord, parseError, recordError, restoreError } from '../../../core/error-record.ts'
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import { TIMER_MAX_MS } from '../../../core/validation/option-schemas.ts'
 import { STAGE } from '../journal/rows.ts'
@@ -19,14 +20,17 @@ export interface CompensationCause {
   readonly error: ErrorRecord
 }
 
+/** `cancelled` means that somebody asked for it. A time-out is a failure. */
+type Request = 'cancellation' | 'time-out'
+
 export class Cancellation {
   readonly #sagaId: string
   readonly #calls: RecordedCalls
   readonly #controller = new AbortController()
   #pivot: 'ahead' | 'begun' | 'passed' = 'ahead'
   #cancelled: CompensationCause | undefined
-  /** The reason of a cancellation request that arrived while the pivot was running. */
-  #deferredReason: string | undefined
+  /** A request that arrived while the pivot was running. */
+  #deferred: Request | undefined
   #isDisabled = false
   #deadlineTimer: NodeJS.Timeout | undefined
 
@@ -60,19 +64,36 @@ export class Cancellation {
     return this.#pivot === 'ahead' && this.cause === undefined
   }
 
-  request(reason: string): void {
-    if (this.#pivot === 'begun') this.#deferredReason ??= reason
+  request(request: Request): void {
+    if (this.#pivot === 'begun') this.#deferred ??= request
     if (!this.isPossible || this.#isDisabled) return
-    const error = new HoldfastError('SAGA_CANCELLED', { sagaId: this.#sagaId, reason })
-    this.#cancelled = { kind: 'cancelled', error: recordError(error) }
+    const error = request === 'time-out' ? this.#timeoutError() : this.#cancelledError('it was cancelled')
+    const record = recordError(error)
+    this.#cancelled =
+      request === 'time-out'
+        ? { kind: 'failed', error: { ...record, headline: error.message } }
+        : { kind: 'cancelled', error: record }
     this.abortCalls(error)
   }
 
-  /** Makes the saga fail, whatever its code catches. Does nothing once the pivot has begun. */
-  fail(error: unknown): void {
-    if (this.#pivot !== 'ahead') return
-    this.#cancelled ??= { kind: 'failed', error: recordError(error) }
-    this.abortCalls(error)
+  /** Aborts the calls of a replay, if an earlier run has already decided to compensate. */
+  repeatAbort({ error }: CompensationCause): void {
+    this.abortCalls(error.code === 'SAGA_TIMEOUT' ? restoreError(error) : this.#cancelledError(error.message))
+  }
+
+  #cancelledError(reason: string): Error {
+    return new HoldfastError('SAGA_CANCELLED', { sagaId: this.#sagaId, reason })
+  }
+
+  /** If a call was being retried, its last error is the cause. */
+  #timeoutError(): Error {
+    const failure = [...this.#calls].findLast(({ attempts, failure }) => attempts > 0 && failure)?.failure
+    const last = failure === undefined ? undefined : parseError(failure)
+    return new HoldfastError(
+      'SAGA_TIMEOUT',
+      { lastError: last?.headline },
+      last && { cause: restoreError(last) },
+    )
   }
 
   /** Calls `onDue` after `delayMs`, unless `disable` is called first. */
@@ -87,7 +108,7 @@ export class Cancellation {
 
   endPivot(isPassed: boolean): void {
     this.#pivot = isPassed ? 'passed' : 'ahead'
-    if (!isPassed && this.#deferredReason !== undefined) this.request(this.#deferredReason)
+    if (!isPassed && this.#deferred !== undefined) this.request(this.#deferred)
   }
 
   /** Aborts the run's attempts and waits, without marking the saga as cancelled. */

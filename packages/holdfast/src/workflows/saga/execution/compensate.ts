@@ -151,7 +151,7 @@ async function compensateOne(run: SagaRun, position: string): Promise<boolean> {
   if (run.parkIfYielding()) return never()
   await run.durable()
   let row = run.calls.get(position) as CallRow
-  const abandoned = reversal.lacksBarrier ? abandonedAttempts(run.row.incarnation, row) : []
+  const abandoned = reversal.lacksBarrier ? abandonedAttempts(run.identity, row) : []
   const found = (await prepare?.(row)) ?? {
     result: row.outcome === 'done' ? decodeResult(row.result) : undefined,
   }
@@ -219,7 +219,7 @@ async function compensateAgain(
 
 /**
  * Confirms all successful try-confirm-cancel calls. Once confirmation starts, the saga can no longer be
- * cancelled. Returns false if the saga became stuck.
+ * cancelled. Returns false if the saga has left memory.
  */
 export async function confirmAll(run: SagaRun): Promise<boolean> {
   if (run.env.dry || run.cancellation.cause !== undefined) return true
@@ -227,8 +227,11 @@ export async function confirmAll(run: SagaRun): Promise<boolean> {
   const tried = open.filter(({ outcome }) => outcome === 'done').sort((a, b) => a.beginOrder - b.beginOrder)
   if (tried.length === 0) return true
   if (!run.cancellation.pivotPassed) {
+    if (!(await run.decide(run.calls.newDecision('confirm', null, run.env.nowMs())))) {
+      await run.park(run.env.nowMs()) // the replay finds the cancellation
+      return false
+    }
     run.cancellation.endPivot(true)
-    run.put(run.calls.newDecision('confirm', null, run.env.nowMs()))
   }
   for (const row of tried) {
     const { position } = row

@@ -1,7 +1,6 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { isRefusal, recordError } from '../../../core/error-record.ts'
 import { HoldfastError } from '../../../core/errors/errors.ts'
-import { CANCEL } from '../journal/signals.ts'
 import { encodeSagaResult } from '../journal/value.ts'
 import type { BranchPosition } from './branch-position.ts'
 import type { CompensationCause } from './cancellation.ts'
@@ -45,18 +44,16 @@ function prepare(run: SagaRun): boolean {
   const leftMs = (deadlineAtMs ?? Infinity) - run.env.nowMs()
   // A saga that has begun may have been waiting for a signal, which then competes with the cancellation.
   if (run.calls.size === 0 && !(hasBegun && mailbox.hasSignals)) {
-    if (mailbox.peek(CANCEL) !== undefined) cancellation.request('it was cancelled')
-    if (leftMs <= 0) cancellation.request('it timed out')
+    if (run.isCancelRequested) cancellation.request('cancellation')
+    if (leftMs <= 0) cancellation.request('time-out')
     if (cancellation.cause !== undefined) void endCompensated(run, cancellation.cause)
     if (cancellation.cause !== undefined) return false
   }
   const { cause } = cancellation
-  if (cause !== undefined) {
-    const error = new HoldfastError('SAGA_CANCELLED', { sagaId: run.id, reason: cause.error.message })
-    timeline.add({ atMs: 0 }, () => cancellation.abortCalls(error))
-  } else if (deadlineAtMs !== null)
+  if (cause !== undefined) timeline.add({ atMs: 0 }, () => cancellation.repeatAbort(cause))
+  else if (deadlineAtMs !== null)
     cancellation.setDeadline(leftMs, () =>
-      timeline.add({ atMs: deadlineAtMs, isTimer: true }, () => cancellation.request('it timed out')),
+      timeline.add({ atMs: deadlineAtMs, isTimer: true }, () => cancellation.request('time-out')),
     )
   return true
 }
@@ -90,7 +87,9 @@ async function runCode(run: SagaRun, code: () => Promise<unknown>): Promise<Sett
 
 async function finish(run: SagaRun, ended: Settled): Promise<void> {
   if (run.over) return
-  run.disarm() // a later cancellation or deadline comes too late
+  // A replay can reach the end of the code before the timeline has released a cancellation.
+  if (ended.kind === 'returned' && run.isCancelRequested) run.cancellation.request('cancellation')
+  run.disarm() // a later deadline comes too late, and the store decides about a later cancellation
   run.timeline.expectNoCalls()
   // Let active calls finish even if the code did not await them. Then abort the calls that are only waiting.
   if (ended.kind === 'returned' || run.openCalls.size === 0) await run.quiet()

@@ -11,8 +11,6 @@ import {
   type PendingWrites,
   WriteOutcomeUnknown,
 } from '../journal/journal.ts'
-import { withChildren } from '../journal/journal-tree.ts'
-import { planRetry } from '../journal/retry-plan.ts'
 import { MISMATCH, type SagaChange, type SagaEnd, type SagaRow } from '../journal/rows.ts'
 import { announceEnd } from '../journal/signals.ts'
 import type { RecordedCalls } from './recorded-calls.ts'
@@ -27,17 +25,30 @@ interface LeavingRun {
   readonly attempts: OpenAttempts
 }
 
-/** Writes `change` to the saga's row. Returns false if the write failed. */
+/**
+ * Writes `change` to the saga's row. If `ifCancelled` is set and a cancellation has committed first, writes that
+ * change instead, and the saga has not ended. Returns false if the write failed.
+ */
 export async function leaveMemory(
   run: LeavingRun,
   change: SagaChange,
-  ended: SagaEnd | undefined,
+  given: SagaEnd | undefined,
+  ifCancelled?: SagaChange,
 ): Promise<boolean> {
+  let ended = given
   try {
     // One statement cannot both insert and update the saga's row, so a pending start must commit first.
     const pending = run.writer.pending()
     if (pending.start !== undefined) await pending.durable
-    await writeChange(run, run.writer.pending(), change, ended)
+    const writes = run.writer.pending()
+    const earlier = writes.statements.length
+    if (ifCancelled !== undefined)
+      writes.ifCancelled = () => {
+        ended = undefined
+        writes.change = ifCancelled
+        writes.statements.length = earlier
+      }
+    await writeChange(run, writes, change, ended)
   } catch (error) {
     if (isLost(error)) drop(run, error)
     else await writeStuck(run, error)
@@ -69,27 +80,15 @@ export function logStuck({ env, row }: LeavingRun, record: ErrorRecord): void {
   env.log.error('saga is stuck', fields)
 }
 
-/** Advises a retry only if it would be accepted. */
-export async function logFailed(
-  { env: { log, store }, row, calls }: LeavingRun,
-  record: ErrorRecord,
-): Promise<void> {
+export function logFailed({ env: { log }, row }: LeavingRun, record: ErrorRecord): void {
   const fields = { saga: row.id, name: row.name, reason: record.headline }
   // The parent receives the failure of a child, and may handle it.
-  if (isRefusal(record) || row.parentId !== null) return log.debug('saga was compensated', fields)
-  const plan = await withChildren({ store, query: store.read }, { ...row, state: 'failed' }, [...calls]).then(
-    planRetry,
-    () => undefined,
-  )
-  const advice =
-    plan?.refusal === undefined
-      ? '"holdfast status" shows how to retry it'
-      : 'only "holdfast sagas fork" can continue it'
-  log.error(`saga failed and gave up${plan ? `; ${advice}` : ''}`, {
-    ...fields,
-    ...(plan?.refusal && { obstacle: plan.refusal }),
-    error: restoreError(record),
-  })
+  if (isRefusal(record) || row.parentId !== null) log.debug('saga was compensated', fields)
+  else
+    log.error('saga failed and gave up; "holdfast status" shows how to retry it', {
+      ...fields,
+      error: restoreError(record),
+    })
 }
 
 const REPLAY_DELAY = { minMs: 5_000, maxMs: 300_000 }
@@ -137,7 +136,7 @@ const LOGGED_CALLS_MAX = 20
 /** Removes the saga from memory without a write. */
 export function drop(run: LeavingRun, reason: unknown): void {
   const { env, row } = run
-  run.attempts.keep(row.incarnation)
+  run.attempts.keep(run.identity)
   // If the store has lost the saga, this log entry is the only record of its calls.
   const calls = [...run.calls].slice(-LOGGED_CALLS_MAX).map(({ step }) => step)
   const level = reason instanceof AlreadyStarted ? 'info' : 'warn'

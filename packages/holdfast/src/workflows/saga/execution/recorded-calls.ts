@@ -1,23 +1,17 @@
-import { type CallRow, markerRow, NOT_REACHED, originalOrder, STAGE } from '../journal/rows.ts'
+import { type CallRow, markerRow, STAGE } from '../journal/rows.ts'
 
 /** The in-memory copy of one saga's call rows, by position. Includes rows that are not durable yet. */
 export class RecordedCalls {
   readonly #rows = new Map<string, CallRow>()
   /** The positions of loaded calls that the replay has not reached yet. */
   readonly #unreplayed = new Set<string>()
-  /** The calls that a retry has kept, by name. The code need not reach them, because an earlier call may fail. */
-  readonly unreached = new Map<string, CallRow>()
-  /** In a fork: the place of each position among the original's deliveries. */
-  readonly originalRanks: ReadonlyMap<string, number>
   #lastOrder = 0
 
   constructor(loaded: readonly CallRow[]) {
-    this.originalRanks = new Map(originalOrder(loaded).map((position, rank) => [position, rank]))
     for (const row of loaded) {
       this.set(row)
       this.#lastOrder = Math.max(this.#lastOrder, row.beginOrder)
-      if (row.madeAfter === NOT_REACHED) this.unreached.set(row.step, row)
-      else if (row.step !== '') this.#unreplayed.add(row.position)
+      if (row.step !== '') this.#unreplayed.add(row.position)
     }
   }
 
@@ -52,14 +46,6 @@ export class RecordedCalls {
     return this.#rows.get(position)
   }
 
-  /** Like `replay`. A call that a retry has kept gets its place among the new calls, with its next write. */
-  reach(position: string, madeAfter: number): CallRow | undefined {
-    const row = this.replay(position)
-    return row?.madeAfter === NOT_REACHED
-      ? this.set({ ...row, madeAfter, beginOrder: this.nextOrder() })
-      : row
-  }
-
   /** Returns the first call under `path` that was not replayed. Ignores compensated and confirmed calls. */
   firstUnreplayed(path: string, { isNested = true } = {}): CallRow | undefined {
     for (const position of this.#unreplayed) {
@@ -68,14 +54,6 @@ export class RecordedCalls {
       if (isUnder && row.stage < STAGE.compensated) return row
     }
     return undefined
-  }
-
-  /** Returns the last failure among the deliveries up to `order`. Ignores the rows of earlier incarnations. */
-  lastNewFailure(order: number): CallRow | undefined {
-    return [...this].findLast(
-      ({ caller, outcome, deliveryOrder }) =>
-        caller === null && outcome !== 'done' && deliveryOrder > 0 && deliveryOrder <= order,
-    )
   }
 
   nextOrder(): number {

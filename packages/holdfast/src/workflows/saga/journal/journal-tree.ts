@@ -1,53 +1,90 @@
-import { parseError } from '../../../core/error-record.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type { TransactionBase } from '../../../store/store.ts'
 import { readCalls } from './call-statements.ts'
-import type { JournalTree } from './retry-plan.ts'
-import { type CallRow, childOfCall, type SagaState } from './rows.ts'
+import { type CallRow, childOf, type SagaRow, type SagaState } from './rows.ts'
+
+/** The journal of a saga, with those of its descendants. */
+export interface JournalTree
+  extends Pick<SagaRow, 'id' | 'incarnation' | 'name' | 'retryId' | 'state' | 'parentId'> {
+  readonly reason: string | null
+  readonly hasEnded: boolean
+  /** See the column `cause`. */
+  readonly hasGivenUp: boolean
+  /** True if a runner has the saga in memory, so that an attempt may be running. */
+  readonly isHeld: boolean
+  readonly isErased: boolean
+  readonly isDebounced: boolean
+  readonly waitsForCode: boolean
+  readonly calls: readonly CallRow[]
+  /** By the name of their call. Omits a child that was never started. */
+  readonly children: ReadonlyMap<string, JournalTree>
+}
 
 type Reader = Pick<TransactionBase, 'store' | 'query'>
 
+interface TreeRow
+  extends Record<'id' | 'name' | 'status', string>,
+    Record<'parent_id' | 'reason' | 'cause' | 'debounce_key', string | null>,
+    Record<'incarnation' | 'retry_id' | 'ended_at_ms' | 'held_epoch' | 'is_erased', unknown> {
+  readonly state: SagaState
+}
+
 /** Reads the journals of these sagas and of their descendants. Omits sagas that do not exist. */
-export async function readTrees(
-  tx: Reader,
-  ids: readonly string[],
-): Promise<(JournalTree & { readonly reason: string | null })[]> {
+export async function readTrees(tx: Reader, ids: readonly string[]): Promise<JournalTree[]> {
   if (ids.length === 0) return []
-  const rows = await tx.query<{ id: string; incarnation: unknown; state: SagaState; reason: string | null }>(
-    sql`select id, incarnation, state, reason from ${tx.store.table('saga')} where ${tx.store.dialect.isOneOf(sql`id`, 'text', ids)} order by id`,
+  const rows = await tx.query<TreeRow>(
+    sql`select id, incarnation, name, retry_id, state, status, parent_id, reason, cause, ended_at_ms, held_epoch, is_erased,
+        coalesce(debounce_key, former_debounce_key) as debounce_key
+      from ${tx.store.table('saga')} where ${tx.store.dialect.isOneOf(sql`id`, 'text', ids)} order by id`,
   )
-  const sagas = rows.map((row) => ({ ...row, incarnation: Number(row.incarnation) }))
-  const calls = await readCalls(
+  const journals = await readCalls(
     tx,
-    sagas.map(({ incarnation }) => incarnation),
+    rows.map((row) => Number(row.incarnation)),
   )
-  const trees = []
-  for (const saga of sagas)
-    trees.push({ ...saga, ...(await withChildren(tx, saga, calls.get(saga.incarnation) ?? [])) })
+  const trees: JournalTree[] = []
+  for (const row of rows) {
+    const saga = { id: row.id, incarnation: Number(row.incarnation) }
+    const calls = journals.get(saga.incarnation) ?? []
+    trees.push({
+      ...saga,
+      name: row.name,
+      retryId: row.retry_id === null ? null : Number(row.retry_id),
+      state: row.state,
+      parentId: row.parent_id,
+      reason: row.reason,
+      hasEnded: row.ended_at_ms !== null,
+      hasGivenUp: row.cause !== null,
+      isHeld: row.held_epoch !== null,
+      isErased: Number(row.is_erased) === 1,
+      isDebounced: row.debounce_key !== null,
+      waitsForCode: row.status.endsWith('/code'),
+      calls,
+      children: await readChildren(tx, saga, calls),
+    })
+  }
   return trees
 }
 
-/** Completes a journal that is already in memory. Sends no statement unless the saga has children. */
-export async function withChildren(
+/** Sends no statement unless the saga has children. */
+async function readChildren(
   tx: Reader,
-  saga: Omit<JournalTree, 'calls' | 'children'>,
+  parent: Pick<SagaRow, 'id' | 'incarnation'>,
   calls: readonly CallRow[],
-): Promise<JournalTree> {
-  const started = calls.filter(({ kind }) => kind === 'child')
+): Promise<Map<string, JournalTree>> {
+  // A refused call may have left the child of an earlier run untouched.
+  const started = calls.filter(({ kind, result }) => kind === 'child' && result !== NEVER_STARTED)
   const trees = await readTrees(
     tx,
-    started.map((row) => childOfCall(saga, row).id),
+    started.map(({ step }) => childOf(parent, step).id),
   )
   const byIncarnation = new Map(trees.map((tree) => [tree.incarnation, tree]))
-  const children = new Map<string, JournalTree | 'unknown'>()
-  for (const row of started) {
-    const child = byIncarnation.get(childOfCall(saga, row).incarnation)
-    if (child === undefined && row.result === NEVER_STARTED && row.outcome === 'refused') continue
-    const hasEnded = child !== undefined && ['completed', 'failed', 'cancelled'].includes(child.state)
-    children.set(row.step, hasEnded && !('continuedAs' in parseError(child.reason ?? '')) ? child : 'unknown')
-  }
-  return { ...saga, calls, children }
+  return new Map(
+    started.flatMap(({ step }) => {
+      const child = byIncarnation.get(childOf(parent, step).incarnation)
+      return child === undefined ? [] : [[step, child]]
+    }),
+  )
 }
 
-/** The `result` of a refused call whose child was never inserted. */
-export const NEVER_STARTED = '"not started"'
+/** The `result` of a refused call whose child was never inserted. It is not JSON, so no output equals it. */
+export const NEVER_STARTED = 'not started'

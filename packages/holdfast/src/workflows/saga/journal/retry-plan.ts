@@ -1,126 +1,207 @@
 /**
- * Decides what the retry of a failed saga does with each row of its journal. Uses no clock and no I/O.
+ * Decides what a retry does with each row of a saga's journal. Uses no clock and no I/O.
  *
- * A call *has an effect* if it is done or its outcome is unknown, and it was not compensated. A child has the
- * effects of its calls. Invariant: a call with an effect is never forgotten, so it never gets a second key.
+ * The rule: **a call is kept only if every outcome that the code had received before it is kept.** A step is a
+ * closure, so its meaning can depend on any earlier outcome. If "reserve" runs again and returns other sellers,
+ * the row of "pay" belongs to no call of the new run, although its name and position still match.
  *
- * Keeping the row is not enough. The code must also arrive at the same call again, with the same meaning:
- * - If the code made a call with an effect after it had received a failure, the failure stays. Otherwise a
- *   saga that fell back to a second card would now charge the first card too. The same holds for the winner
- *   of a race.
- * - Concurrent code numbers its calls in the order in which earlier calls return. If those run again, the
- *   order can change, and one seller would get the row of another. Such a retry is refused. Branches of
- *   `s.all` number their calls separately, and are not affected.
+ * The *cut* is the first delivery that must happen again. It divides the calls into three groups:
+ * - Delivered before the cut: the row stays as it is.
+ * - Made before the cut, but not delivered before it: the code arrives at the same call, with the same meaning. A
+ *   result stays. An unknown outcome is resolved under the same key. A child continues by this same rule.
+ * - Made after the cut: the row is dropped. If the call has or may have an effect, it is a *repeat*, which only
+ *   an operator can accept.
  *
  * @see docs/design/0049-retries-and-callbacks.md
  */
-import { type CallKind, type CallRow, NOT_REACHED, type SagaRow, STAGE } from './rows.ts'
-
-/** The journal of a saga, with those of its descendants. */
-export interface JournalTree extends Pick<SagaRow, 'id' | 'incarnation' | 'state'> {
-  readonly calls: readonly CallRow[]
-  /** By the name of their call. A child is `unknown` if it was deleted or forked, or has not ended. */
-  readonly children: ReadonlyMap<string, JournalTree | 'unknown'>
-}
+import { chainOf, parseError } from '../../../core/error-record.ts'
+import type { JournalTree } from './journal-tree.ts'
+import { ABANDONED, type CallKind, type CallRow, markerRow, STAGE } from './rows.ts'
 
 export interface RetryPlan {
-  /** The journal of the new incarnation. */
+  readonly saga: JournalTree
+  /** The journal with which the saga continues. */
   readonly kept: readonly CallRow[]
-  /** Why the retry is unsafe or useless. Names the call. */
+  /** The plans of the children that continue with their parent. */
+  readonly children: readonly RetryPlan[]
+  /** The names of the dropped calls that have or may have an effect. `ship/label` is a call of the child `ship`. */
+  readonly repeats: readonly string[]
+  /** Why the saga cannot continue, even if the operator accepts the repeats. */
   readonly refusal: string | undefined
 }
 
-/** The `result` of a call whose child is retried when the parent reaches the call. */
-export const RETRY_CHILD = '"retry"'
+/** Where a saga continues. By default, that is the failure with which it has ended. */
+export interface RetryStart {
+  /** This call runs again, and so do the later calls of its branch. */
+  readonly from?: string | undefined
+  /** The code receives the outcome of this call again, because an operator has changed it. */
+  readonly corrected?: CallRow | undefined
+}
 
-type Verdict = 'keep' | 'reopen' | 'forget'
+export function planRetry(saga: JournalTree, { from, corrected }: RetryStart = {}): RetryPlan {
+  const calls = saga.calls.filter(({ step }) => step !== '')
+  const first = from === undefined ? corrected : findCall(calls, from)
+  const refusal = from !== undefined && first === undefined ? noSuchCall(from, calls) : refusalToCut(saga)
+  if (refusal !== undefined) return { saga, kept: [], children: [], repeats: [], refusal }
 
+  const forced = new Set(from === undefined ? [] : callsFrom(first as CallRow, calls))
+  const cut = findCut(saga, calls, forced, first)
+  const decided = decidedBefore(cut, calls, forced)
+  const children: [step: string, plan: RetryPlan][] = []
+  function nextVersion(row: CallRow): CallRow | undefined {
+    if (row.madeAfter >= cut) return undefined
+    if (isDeliveredBefore(cut, row)) return row
+    if (decided.includes(row) || isLoser(row, decided)) return { ...row, deliveryOrder: 0 }
+    const child = saga.children.get(row.step)
+    const inner = row === first && from !== row.step ? from?.slice(row.step.length + 1) : undefined
+    const continues = child !== undefined && (inner !== undefined || (!forced.has(row) && mayContinue(child)))
+    if (!continues) return atTheCut(saga, row, forced.has(row))
+    children.push([row.step, planOfChild(child, inner)])
+    return reopened(row)
+  }
+  const versions = calls.map(nextVersion)
+  const kept = versions.filter((row) => row !== undefined)
+  const dropped = calls.filter((_, i) => versions[i] === undefined)
+  // A confirmed reservation cannot be cancelled, so the saga stays past its point of no return.
+  if (kept.some(({ stage }) => stage === STAGE.confirmed))
+    kept.push(markerRow('confirm', null, 0, saga.calls[0]?.beganAtMs ?? 0))
+  return {
+    saga,
+    kept,
+    children: children.map(([, plan]) => plan),
+    repeats: [
+      ...dropped.flatMap((row) => effectsOf(saga, row)),
+      ...children.flatMap(([step, plan]) => plan.repeats.map((inner) => `${step}/${inner}`)),
+    ],
+    refusal: refusalOfChildren(saga, dropped, children),
+  }
+}
+
+/** Returns the names of the calls that have or may have an effect: this call, or the calls of its child. */
+export function effectsOf(saga: JournalTree, row: CallRow): string[] {
+  const child = saga.children.get(row.step)
+  const isReversed = row.stage === STAGE.compensated
+  // If a completed child counts as compensated, a function of its parent has reversed all that it did.
+  if (child !== undefined && !(isReversed && child.state === 'completed'))
+    return child.calls.flatMap((inner) => effectsOf(child, inner)).map((step) => `${row.step}/${step}`)
+  const hasOnlyRefusedAttempts = row.outcome === null && row.attempts > 0 && !saga.isHeld
+  const isVoid =
+    WITHOUT_EFFECT.has(row.kind) || isReversed || row.outcome === 'refused' || hasOnlyRefusedAttempts
+  return isVoid ? [] : [row.step]
+}
+
+const WAITS: ReadonlySet<CallKind> = new Set(['sleep', 'receive'])
 const WITHOUT_EFFECT: ReadonlySet<CallKind> = new Set([
-  'sleep',
-  'receive',
+  ...WAITS,
   'all',
   'race',
   'patch',
   'compensate',
   'confirm',
-  'order',
 ])
 
-/** Returns the names of the calls that have or may have an effect: this call, or the calls of its child. */
-export function effectsOf(tree: JournalTree, row: CallRow): string[] {
-  const child = unfinishedChild(tree, row)
-  if (child === 'unknown') return [row.step]
-  if (child !== undefined)
-    return child.calls.flatMap((inner) => effectsOf(child, inner)).map((step) => `${row.step}/${step}`)
-  const isVoid = WITHOUT_EFFECT.has(row.kind) || row.stage === STAGE.compensated || row.outcome === 'refused'
-  return isVoid ? [] : [row.step]
+// --- the cut -----------------------------------------------------------------------------------------------
+
+/** Returns the number of the first delivery that must happen again, or Infinity. */
+function findCut(
+  saga: JournalTree,
+  calls: readonly CallRow[],
+  forced: ReadonlySet<CallRow>,
+  first: CallRow | undefined,
+): number {
+  const enclosing = calls.filter((row) => first !== undefined && isUnder(first, row))
+  const chosen = first === undefined ? culpritOf(saga, calls) : [first, ...forced, ...enclosing]
+  let cut = firstDelivery([...chosen, ...looseEnds(saga, calls, first)])
+  // The code relies on the effects of the calls that it has received. If a cut reopens a race, that includes its losers.
+  for (;;) {
+    const races = decidedBefore(cut, calls, forced).filter(({ kind }) => kind === 'race')
+    const reversed = calls.filter(
+      (row) => row.stage === STAGE.compensated && row.outcome === 'done' && !isLoser(row, races),
+    )
+    if (firstDelivery(reversed) >= cut) return cut
+    cut = firstDelivery(reversed)
+  }
 }
 
-export function planRetry(tree: JournalTree): RetryPlan {
-  const calls = tree.calls.filter(({ step }) => step !== '')
-  const effects = new Set(calls.filter((row) => effectsOf(tree, row).length > 0))
-  const verdicts = judge(calls, effects)
-  const again = calls.filter((row) => verdicts.get(row) !== 'keep')
-  // The recorded order ends at the first delivery that the new incarnation has to make again.
-  const untilOrder = firstDelivery(again)
-  const unordered = unorderedCalls(calls, untilOrder)
-  const kept = calls
-    .filter((row) => verdicts.get(row) !== 'forget' && !unordered.has(row))
-    .map((row) => ({
-      ...(verdicts.get(row) === 'reopen' ? reopened(row, unfinishedChild(tree, row)) : row),
-      deliveryOrder: row.deliveryOrder < untilOrder ? row.deliveryOrder : 0,
-      madeAfter: row.madeAfter < untilOrder ? row.madeAfter : NOT_REACHED,
-    }))
-  // A fork needs its original's order until it has reached the calls that it took over.
-  if (hasUnreachedCalls(calls)) kept.push(...tree.calls.filter(({ kind }) => kind === 'order'))
-  const endangered = [...effects].find((row) => unordered.has(row))
-  const refusal = endangered
-    ? `"${endangered.step}" was not compensated, and could be repeated if concurrent calls end in another order`
-    : (refusalOfChildren(tree, again) ?? futility(tree, again, effects))
-  return { kept, refusal }
-}
-
-/** Ignores the rows that stay marked after the code has passed them, because nothing writes them again. */
-function hasUnreachedCalls(calls: readonly CallRow[]): boolean {
-  const decided = calls.filter((row) => isGroup(row) && row.result !== null)
-  return calls.some((row) => row.madeAfter === NOT_REACHED && row.kind !== 'patch' && !isLoser(row, decided))
-}
-
-function judge(calls: readonly CallRow[], effects: ReadonlySet<CallRow>): Map<CallRow, Verdict> {
-  const ledToEffect = precedes(effects)
-  // A wait is not repeated if the saga failed only later.
-  const isPast = precedes([...effects, ...calls.filter(hasFailed)])
-  const stays = (row: CallRow): boolean =>
-    row.madeAfter === NOT_REACHED ||
-    (WITHOUT_EFFECT.has(row.kind) && row.kind !== 'all' ? isPast : ledToEffect)(row)
-  const decided = calls.filter((row) => isGroup(row) && row.result !== null)
-  const final = decided.filter(stays)
-  const hasLost = (row: CallRow): boolean => isLoser(row, final)
-  // After this delivery, the code may take another path. No call with an effect was made after it.
-  const turn = firstDelivery(
-    [...decided, ...calls.filter(hasFailed)].filter((row) => !stays(row) && !hasLost(row)),
+/** Returns the call whose error has ended the saga. Empty if the code has thrown an error of its own. */
+function culpritOf({ reason }: JournalTree, calls: readonly CallRow[]): CallRow[] {
+  const thrown = chainOf(parseError(reason ?? '')).find(
+    ({ code }) => code === 'SAGA_STEP_FAILED' || code === 'WAIT_TIMEOUT',
   )
-
-  function withEffect(row: CallRow): Verdict {
-    if (hasLost(row)) return 'keep'
-    if (hasFailed(row)) return stays(row) ? 'keep' : 'reopen'
-    return row.stage === STAGE.begun || row.stage === STAGE.compensated ? 'reopen' : 'keep'
-  }
-  function withoutEffect(row: CallRow): Verdict {
-    if (row.madeAfter >= turn && !ledToEffect(row)) return 'forget'
-    if (isGroup(row)) return stays(row) ? 'keep' : 'reopen'
-    if (row.kind === 'patch') return 'keep'
-    return (hasFailed(row) || WITHOUT_EFFECT.has(row.kind)) && stays(row) && !hasLost(row) ? 'keep' : 'forget'
-  }
-  return new Map(calls.map((row) => [row, effects.has(row) ? withEffect(row) : withoutEffect(row)]))
+  const culprit = calls.findLast(
+    (row) =>
+      hasFailed(row) &&
+      (thrown?.message.startsWith(`step "${row.step}" failed: `) ||
+        thrown?.message === parseError(row.error ?? '').message),
+  )
+  return culprit === undefined ? [] : [culprit]
 }
 
-export function reopened(row: CallRow, child?: JournalTree | 'unknown'): CallRow {
+/**
+ * Returns the outcomes that may have made the code fail, and that can be repeated for free:
+ * - A failure, unless it has led to an effect. A saga that fell back to a second card must not charge the first one now.
+ * - A wait after which the code has only thrown. It was probably a time limit.
+ */
+function looseEnds(saga: JournalTree, calls: readonly CallRow[], first: CallRow | undefined): CallRow[] {
+  const withEffect = calls.filter((row) => effectsOf(saga, row).length > 0)
+  const failures = calls.filter((row) => hasFailed(row) || (row.kind === 'all' && row.result !== null))
+  const hasThrown =
+    first === undefined && saga.state === 'failed' && parseError(saga.reason ?? '').code !== 'SAGA_TIMEOUT'
+  const waits = hasThrown ? calls.filter(({ kind }) => WAITS.has(kind)) : []
+  const races = calls.filter(({ kind, result }) => kind === 'race' && result !== null)
+  return [
+    ...deliveredAfter(first === undefined ? withEffect : [...withEffect, first], failures),
+    ...deliveredAfter([...withEffect, ...failures.filter((row) => !isLoser(row, races))], waits),
+  ].filter((row) => !isLoser(row, races))
+}
+
+/** Returns the `rows` whose outcome the code has received only after it had made all the calls `made`. */
+function deliveredAfter(made: readonly CallRow[], rows: readonly CallRow[]): CallRow[] {
+  const last = made.reduce((order, { madeAfter }) => Math.max(order, madeAfter), 0)
+  return rows.filter(({ deliveryOrder }) => deliveryOrder > last)
+}
+
+/** Returns the groups whose deciding branch stays. A race needs only the deliveries of its branches for that. */
+function decidedBefore(cut: number, calls: readonly CallRow[], forced: ReadonlySet<CallRow>): CallRow[] {
+  return calls.filter((group) => {
+    if (!isGroup(group) || group.result === null) return false
+    if (isDeliveredBefore(cut, group)) return true
+    const inner = group.kind === 'race' ? calls.filter((row) => isUnder(row, group)) : []
+    return (
+      inner.some((row) => row.deliveryOrder > 0 && !isLoser(row, [group])) &&
+      inner.every((row) => row.madeAfter < cut && row.deliveryOrder < cut && !forced.has(row))
+    )
+  })
+}
+
+// --- calls at the cut --------------------------------------------------------------------------------------
+
+/** Returns the row with which the call continues, or undefined if it is made anew. */
+function atTheCut(saga: JournalTree, row: CallRow, isForced: boolean): CallRow | undefined {
+  // New code may not have the call at all.
+  if (isForced && (saga.waitsForCode || row.kind === 'patch')) return undefined
+  if (row.kind === 'patch') return row
+  if (isGroup(row)) return isForced ? undefined : reopened(row)
+  if (row.kind === 'child') {
+    const child = saga.children.get(row.step)
+    const isLost =
+      child === undefined ? row.outcome !== 'done' : child.state !== 'completed' && child.hasEnded
+    if (isForced || isLost || row.stage === STAGE.compensated) return undefined
+    return row.outcome === 'done' ? { ...row, deliveryOrder: 0 } : reopened(row)
+  }
+  if (effectsOf(saga, row).length === 0) return undefined
+  if (row.outcome === 'done') return isForced ? undefined : { ...row, deliveryOrder: 0 }
+  // In an unfinished saga, the compensation of a failed call may be in flight. Its key is then used up.
+  return row.stage === STAGE.settled && !saga.hasEnded ? undefined : reopened(row)
+}
+
+function reopened(row: CallRow): CallRow {
   return {
     ...row,
+    deliveryOrder: 0,
     stage: STAGE.begun,
     outcome: isGroup(row) || row.kind === 'child' ? null : 'failed',
-    result: child === undefined ? null : RETRY_CHILD,
+    result: null,
     attempts: 0,
     failures: 0,
     dueAtMs: null,
@@ -129,96 +210,89 @@ export function reopened(row: CallRow, child?: JournalTree | 'unknown'): CallRow
   }
 }
 
-/** Returns the calls whose position depends on the order of the deliveries from `untilOrder` on. */
-function unorderedCalls(calls: readonly CallRow[], untilOrder: number): Set<CallRow> {
-  const unordered = new Set<CallRow>()
-  const interleaved = new Set<string>()
-  const openByPath = new Map<string, CallRow[]>()
-  for (const row of calls
-    .filter(({ madeAfter }) => madeAfter !== NOT_REACHED)
-    .sort((a, b) => a.madeAfter - b.madeAfter)) {
-    const path = pathOf(row)
-    const open = openByPath.get(path) ?? []
-    while (open[0] !== undefined && (open[0].deliveryOrder || Infinity) <= row.madeAfter) open.shift()
-    if (row.madeAfter >= untilOrder && (open[0]?.madeAfter ?? Infinity) < row.madeAfter) interleaved.add(path)
-    if ([...interleaved].some((outer) => path.startsWith(outer))) unordered.add(row)
-    if (row.deliveryOrder > 0 || isGroup(row) || !WITHOUT_EFFECT.has(row.kind)) open.push(row)
-    openByPath.set(path, open)
-  }
-  return unordered
+function mayContinue(child: JournalTree): boolean {
+  return child.hasEnded && child.state !== 'completed' && refusalToCut(child) === undefined
 }
 
-function refusalOfChildren(tree: JournalTree, again: readonly CallRow[]): string | undefined {
-  for (const row of again) {
-    const child = unfinishedChild(tree, row)
-    if (child === 'unknown') return `the child "${row.step}" was deleted or forked, or has not ended`
-    const refusal = child && planRetry(child).refusal
-    if (refusal !== undefined) return `in the child "${row.step}", ${refusal}`
-  }
-  return undefined
+function planOfChild(child: JournalTree, from: string | undefined): RetryPlan {
+  const plan = planRetry(child, { from })
+  return child.hasEnded ? plan : { ...plan, refusal: `it has not ended; retry "${child.id}" itself` }
 }
 
-/** Finds out whether the code would only receive the outcomes again that have made it fail. */
-function futility(
-  { state, calls }: JournalTree,
-  again: readonly CallRow[],
-  effects: ReadonlySet<CallRow>,
-): string | undefined {
-  const last = [...effects].at(-1)
-  if (state !== 'failed' || last === undefined) return undefined
-  const ledToEffect = precedes(effects)
-  // A winner that keeps all its results wins again at once.
-  const endsAlike = (row: CallRow): boolean =>
-    row.kind === 'race' && row.result !== null && !again.some(({ step }) => isInDecidingBranch(step, row))
-  const groups = calls.filter((row) => isGroup(row) && (ledToEffect(row) || endsAlike(row)))
-  const fresh = again.filter(
-    (row) => !ledToEffect(row) && !groups.some(({ step }) => row.step.startsWith(`${step}/`)),
+// --- refusals ----------------------------------------------------------------------------------------------
+
+/** The journal must show for each call whether its effect is still there. */
+function refusalToCut({ calls, hasEnded, reason }: JournalTree): string | undefined {
+  if (parseError(reason ?? '').name === ABANDONED) return 'it was abandoned'
+  const isReversing = calls.some(
+    ({ kind, stage, attempts }) => kind === 'compensate' || (stage === STAGE.settled && attempts > 0),
   )
-  if (fresh.some(hasFailed)) return undefined
-  const failed = calls.findLast((row) => hasFailed(row) && ledToEffect(row))
-  if (failed !== undefined)
-    return `"${failed.step}" cannot run again, because the code went on to "${last.step}", which was not compensated`
-  if (fresh.some((row) => !isGroup(row) && row.kind !== 'receive')) return undefined
-  return `the code failed after "${last.step}", which keeps its result`
+  const { phase = 'do' } = parseError(reason ?? '') as { phase?: string }
+  return !hasEnded && (isReversing || !['do', 'try'].includes(phase))
+    ? 'it has not finished a compensation or confirmation'
+    : undefined
 }
 
-/** Returns the call's child, unless that child has completed. */
-function unfinishedChild({ children }: JournalTree, { step }: CallRow): JournalTree | 'unknown' | undefined {
-  const child = children.get(step)
-  return child !== 'unknown' && child?.state === 'completed' ? undefined : child
+function refusalOfChildren(
+  saga: JournalTree,
+  dropped: readonly CallRow[],
+  children: readonly [string, RetryPlan][],
+): string | undefined {
+  const unfinished = dropped
+    .map(({ step }) => saga.children.get(step))
+    .find((child) => child?.hasEnded === false)
+  if (unfinished !== undefined) return `its child "${unfinished.id}" has not ended`
+  const [step, plan] = children.find(([, { refusal }]) => refusal !== undefined) ?? []
+  return plan && `in the child "${step}", ${plan.refusal}`
 }
 
-/** Returns a test for calls whose outcome the code had received when it made one of the `later` calls. */
-export function precedes(later: Iterable<CallRow>): (row: CallRow) => boolean {
-  const last = Math.max(0, ...[...later].map(({ madeAfter }) => madeAfter))
-  // A call that was kept but not reached has no place in the order. It follows the outcomes that were kept with it.
-  const unreached = [...later].filter(({ madeAfter }) => madeAfter === NOT_REACHED)
-  const lastMs = Math.max(...unreached.map((row) => row.settledAtMs ?? row.beganAtMs))
-  return ({ deliveryOrder, caller, settledAtMs }) =>
-    (deliveryOrder > 0 && deliveryOrder <= last) || (caller !== null && (settledAtMs ?? Infinity) <= lastMs)
+function noSuchCall(step: string, calls: readonly CallRow[]): string {
+  const names = calls.slice(0, 20).map((row) => `"${row.step}"`)
+  const list = calls.length > names.length ? [...names, '…'] : names
+  return `it has not made a call named "${step}"; its calls are ${list.join(', ') || 'none yet'}`
 }
 
-export function firstDelivery(calls: readonly CallRow[]): number {
-  return Math.min(...calls.map(({ deliveryOrder }) => deliveryOrder || Infinity))
+// --- rows --------------------------------------------------------------------------------------------------
+
+/** Finds the call with this name, or the call of the child that has made it. */
+function findCall(calls: readonly CallRow[], name: string): CallRow | undefined {
+  return calls.find(({ kind, step }) => step === name || (kind === 'child' && name.startsWith(`${step}/`)))
 }
 
-export function pathOf({ position }: CallRow): string {
-  return position.slice(0, position.lastIndexOf('/') + 1)
+/** Returns the call, the later calls of its branch, and the calls in their branches. */
+function callsFrom(first: CallRow, calls: readonly CallRow[]): CallRow[] {
+  const path = first.position.slice(0, first.position.lastIndexOf('/') + 1)
+  const numberOf = ({ position }: CallRow): number =>
+    position.startsWith(path) ? Number(position.slice(path.length)) : Number.NaN
+  const later = calls.filter((row) => numberOf(row) >= numberOf(first))
+  const groups = later.filter(isGroup)
+  return [...later, ...calls.filter((row) => groups.some((group) => isUnder(row, group)))]
 }
 
-export function hasFailed({ stage, outcome }: CallRow): boolean {
+function firstDelivery(calls: readonly CallRow[]): number {
+  return calls.reduce((first, { deliveryOrder }) => Math.min(first, deliveryOrder || Infinity), Infinity)
+}
+
+function isDeliveredBefore(cut: number, { deliveryOrder }: CallRow): boolean {
+  return deliveryOrder > 0 && deliveryOrder < cut
+}
+
+function hasFailed({ stage, outcome }: CallRow): boolean {
   return stage !== STAGE.begun && outcome !== 'done'
 }
 
-export function isGroup({ kind }: CallRow): boolean {
+function isGroup({ kind }: CallRow): boolean {
   return kind === 'all' || kind === 'race'
 }
 
-/** True if the call is in a branch that one of these groups has closed. */
-export function isLoser({ step }: CallRow, decided: readonly CallRow[]): boolean {
-  return decided.some((group) => step.startsWith(`${group.step}/`) && !isInDecidingBranch(step, group))
+function isUnder(row: CallRow, group: CallRow): boolean {
+  return row.step.startsWith(`${group.step}/`)
 }
 
-function isInDecidingBranch(step: string, group: CallRow): boolean {
-  return step.startsWith(`${group.step}/${JSON.parse(group.result as string)}/`)
+/** True if the call is in a branch that one of these groups has closed. */
+function isLoser(row: CallRow, decided: readonly CallRow[]): boolean {
+  return decided.some(
+    (group) =>
+      isUnder(row, group) && !row.step.startsWith(`${group.step}/${JSON.parse(group.result as string)}/`),
+  )
 }

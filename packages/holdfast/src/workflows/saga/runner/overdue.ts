@@ -1,12 +1,12 @@
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
+import { isPastNoReturn } from '../journal/signals.ts'
 
 const BATCH = 1_000
 
 /** An SQL condition that is true if the saga with the alias `s` has timed out before its pivot. */
-export function isOverdue({ dialect, table }: Store): Sql {
-  return sql`deadline_at_ms <= (select ${dialect.nowMs}) and not exists (select 1 from ${table('saga_call')} as c
-    where c.incarnation = s.incarnation and c.kind in ('pivot', 'confirm') and coalesce(c.outcome, '') <> 'refused')`
+export function isOverdue(store: Store): Sql {
+  return sql`deadline_at_ms <= (select ${store.dialect.nowMs}) and not ${isPastNoReturn(store, sql`s`)}`
 }
 
 /** Lets the waiting sagas that have timed out bypass their limits, as cancelled ones do. Skips locked rows. */

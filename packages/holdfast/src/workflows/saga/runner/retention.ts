@@ -16,7 +16,7 @@ export const sagaExpiry: Expiry = {
   async remove(tx, from) {
     const rows = await tx.query<EndedSaga & { is_needed: unknown }>(
       replanned(
-        sql`select id, incarnation, case when ${isDeletableSaga(tx.store, sql`expired`)} then 0 else 1 end as is_needed from ${from}`,
+        sql`select id, incarnation, case when ${hasAncestor(tx.store, sql`expired`, isKept(tx.store))} then 1 else 0 end as is_needed from ${from}`,
       ),
     )
     await removeSagas(
@@ -74,12 +74,32 @@ async function readOldestAgeMs(store: Store): Promise<number> {
   return Math.max(0, Number(oldest?.age_ms ?? 0))
 }
 
-/** An SQL condition that excludes the descendants of unfinished sagas, which may still compensate them. */
-export function isDeletableSaga({ table }: Store, ended = sql`ended`): Sql {
-  return sql`(${ended}.parent_id is null or not exists (with recursive above as (
-      select parent_id, ended_at_ms from ${table('saga')} where id = ${ended}.parent_id
-      union select p.parent_id, p.ended_at_ms from above join ${table('saga')} as p on p.id = above.parent_id
-    ) select 1 from above where ended_at_ms is null))`
+/** A child is kept as long as its parent, which may still compensate it or be retried. */
+function isKept({ dialect }: Store): Sql {
+  return sql`ended_at_ms is null or ended_at_ms + retention_ms > ${dialect.nowMs}`
+}
+
+/** Returns an SQL condition that is true if the saga with this alias has an ancestor that meets `condition`. */
+export function hasAncestor({ table }: Store, saga: Sql, condition: Sql): Sql {
+  return sql`(${saga}.parent_id is not null and exists (with recursive above as (
+      select parent_id, ended_at_ms, retention_ms from ${table('saga')} where id = ${saga}.parent_id
+      union select p.parent_id, p.ended_at_ms, p.retention_ms from above join ${table('saga')} as p on p.id = above.parent_id
+    ) select 1 from above where ${condition}))`
+}
+
+/** Deletes ended sagas together with their descendants. */
+export async function removeWithChildren(tx: Transaction, sagas: readonly EndedSaga[]): Promise<void> {
+  if (sagas.length === 0) return
+  const { table, dialect } = tx.store
+  const ids = sagas.map(({ id }) => id)
+  const children = await tx.query<EndedSaga>(
+    sql`select child.id, child.incarnation from ${table('saga')} as s
+      join ${table('saga_call')} as c on c.incarnation = s.incarnation and c.kind = 'child'
+      join ${table('saga')} as child on child.id = s.id || '/' || c.step and child.parent_incarnation = s.incarnation
+      where ${dialect.isOneOf(sql`s.id`, 'text', ids)} and child.ended_at_ms is not null`,
+  )
+  await removeWithChildren(tx, children)
+  await removeSagas(tx, sagas)
 }
 
 export interface EndedSaga {

@@ -303,6 +303,7 @@ create table "holdfast_saga" (
   started_at_ms bigint not null,
   deadline_at_ms bigint,
   parent_incarnation bigint,
+  retry_id bigint,
   retention_ms bigint not null default 2592000000,
   kept_ms bigint not null default 0,
   priority integer not null default 0,
@@ -315,7 +316,6 @@ create table "holdfast_saga" (
   former_debounce_key text,
   input_hash text,
   input text,
-  continues text,
   context text,
   is_erased smallint not null default 0,
   events smallint not null default 0,
@@ -351,7 +351,7 @@ create table "holdfast_saga" (
     when reason like '%the reply to "%' then '/reply'
     when reason like '%signal "%' then '/signal'
     when reason like '%saga "%' then '/child'
-    when reason like 'sleep "%' or (begun = 0 and due_at_ms > started_at_ms) then '/timer'
+    when reason like 'sleep "%' or (begun + events = 0 and due_at_ms > started_at_ms) then '/timer'
     when flow_key is not null then '/queue'
     else '/runner' end) stored
 ) with (fillfactor = 50);

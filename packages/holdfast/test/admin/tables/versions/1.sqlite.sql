@@ -162,6 +162,7 @@ create table if not exists "holdfast_saga" (
   started_at_ms integer not null,
   deadline_at_ms integer,
   parent_incarnation integer,
+  retry_id integer,
   retention_ms integer not null default 2592000000,
   kept_ms integer not null default 0,
   priority integer not null default 0,
@@ -174,7 +175,6 @@ create table if not exists "holdfast_saga" (
   former_debounce_key text,
   input_hash text,
   input text,
-  continues text,
   context text,
   is_erased smallint not null default 0,
   events smallint not null default 0,
@@ -210,7 +210,7 @@ create table if not exists "holdfast_saga" (
     when reason like '%the reply to "%' then '/reply'
     when reason like '%signal "%' then '/signal'
     when reason like '%saga "%' then '/child'
-    when reason like 'sleep "%' or (begun = 0 and due_at_ms > started_at_ms) then '/timer'
+    when reason like 'sleep "%' or (begun + events = 0 and due_at_ms > started_at_ms) then '/timer'
     when flow_key is not null then '/queue'
     else '/runner' end) stored
 );

@@ -3,13 +3,15 @@
 import type { SagaSelection } from '../../../../src/admin/api/model.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import type { Store } from '../../../../src/store/store.ts'
-import { forceCompensate, fork, retrySaga } from '../../../../src/workflows/saga/admin/operator-actions.ts'
+import { actOnSaga, type OperatorRequest } from '../../../../src/workflows/saga/admin/operator-actions.ts'
+import { sagaHandle } from '../../../../src/workflows/saga/handle.ts'
 import { readCalls } from '../../../../src/workflows/saga/journal/call-statements.ts'
 import type { SagaState } from '../../../../src/workflows/saga/journal/rows.ts'
-import { requestCancel } from '../../../../src/workflows/saga/journal/signals.ts'
 import { adminOf } from '../../../admin/on-store.ts'
 
 export function sagaOperations(store: Store) {
+  const act = (id: string, request: OperatorRequest) =>
+    store.transaction((tx) => actOnSaga(tx, id, request), { isolation: 'read-committed' })
   return {
     count: async (filter: SagaSelection = {}) => (await adminOf(store).sagas({ filter }))?.total.value,
     /** Reads the stored state of a saga, and the rows of its journal. */
@@ -25,10 +27,10 @@ export function sagaOperations(store: Store) {
         },
         { readOnly: true },
       ),
-    retry: (id: string) => retrySaga(store, id),
-    forceCompensate: (id: string) => forceCompensate(store, id),
-    fork: async (id: string, options: { from: string; newId: string }) => fork(store, id, options),
-    cancel: (id: string) => store.transaction((tx) => requestCancel(tx, id)),
+    retry: (id: string, options?: { from: string; acceptRepeats?: string[] }) =>
+      act(id, { action: 'sagas.retry', ...options }),
+    forceCompensate: (id: string) => act(id, { action: 'sagas.compensate' }),
+    cancel: (id: string) => sagaHandle(store, id).cancel(),
     async purge(given: SagaSelection): Promise<number> {
       const filter = Object.keys(given).length === 0 ? ({ all: true } as const) : given
       return (await adminOf(store).run({ action: 'sagas.purge', filter }, { actor: 'test' })).ids.length

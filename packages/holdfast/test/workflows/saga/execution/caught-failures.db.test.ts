@@ -178,7 +178,7 @@ describe.each(inThisRun(stores))('ids and names on $name', ({ open }) => {
     expect(new Set(ids.slice(1)).size).toBe(1)
   })
 
-  it('a fork of a compensated saga runs the compensated steps again, and only once', async () => {
+  it('a retry of a refused saga runs the compensated steps again, and only once', async () => {
     await using opened = await open()
     const { store } = opened
     const log: string[] = []
@@ -193,12 +193,10 @@ describe.each(inThisRun(stores))('ids and names on $name', ({ open }) => {
     await using _runner = await startRunner(store, [order])
     await expect(order.run(store, undefined, { id: 'a' })).rejects.toMatchObject({ code: 'SAGA_FAILED' })
     courier = true
-    const { fork } = sagaOperations(store)
-    await fork('a', { from: 'ship', newId: 'b' })
-    await order.get(store, 'b').result()
+    await sagaOperations(store).retry('a', { from: 'ship' })
+    await order.get(store, 'a').result()
     expect(log).toEqual(['note', 'charge', 'refund', 'charge'])
-    expect(await journalOf(store, 'b')).toEqual(['note done', 'charge done', 'ship done'])
-    await expect(fork('a', { from: 'ship', newId: 'c' })).rejects.toMatchObject({ code: 'SAGA_STATE' })
+    expect(await journalOf(store, 'a')).toEqual(['note done', 'charge done', 'ship done'])
   })
 })
 

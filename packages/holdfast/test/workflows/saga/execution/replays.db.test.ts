@@ -1,4 +1,4 @@
-/** A replay, even after a deploy or a fork, sees the same signals, errors and outcomes as the first run. */
+/** A replay, even after a deploy or a retry, sees the same signals, errors and outcomes as the first run. */
 
 import { describe, expect, it } from 'vitest'
 import { inThisRun } from '../../../../../../test/support/stores.ts'
@@ -85,25 +85,23 @@ describe.each(inThisRun(stores))('replays on $name', ({ open }) => {
     },
   )
 
-  it('refuses to fork a saga whose refund may have happened, and a child that its parent awaits', async () => {
+  it('refuses to go back in a saga whose refund may have happened', async () => {
     await using opened = await open()
     const { store } = opened
     const order = saga('order', async (s) => {
       await s.step('charge', () => 1, { compensate: fail('no reply'), compensateRetry: once })
       await s.step('ship', fail('no courier'), { retry: once })
     })
-    const child = saga('child', (s) => s.pivot('ship', fail('no reply'), { retry: once }))
-    const parent = saga('parent', (s) => s.child('c', child, undefined))
-    await using _runner = await startRunner(store, [order, child, parent])
+    await using _runner = await startRunner(store, [order])
     await order.start(store, undefined, { id: 'a' })
-    await parent.start(store, undefined, { id: 'p' })
-    const { fork, count } = sagaOperations(store)
-    await until(async () => (await count({ state: 'stuck' })) === 2)
-    for (const id of ['a', 'p/c'])
-      await expect(fork(id, { from: 'ship', newId: 'b' })).rejects.toMatchObject({ code: 'SAGA_STATE' })
+    const { retry, count } = sagaOperations(store)
+    await until(async () => (await count({ state: 'stuck' })) === 1)
+    await expect(retry('a', { from: 'ship', acceptRepeats: ['charge', 'ship'] })).rejects.toThrow(
+      'has not finished a compensation',
+    )
   })
 
-  it('does not repeat a caught failure in a fork', async () => {
+  it('does not repeat a caught failure before the step that an operator names', async () => {
     await using opened = await open()
     const { store } = opened
     const cards: string[] = []
@@ -115,8 +113,8 @@ describe.each(inThisRun(stores))('replays on $name', ({ open }) => {
     })
     await using _runner = await startRunner(store, [order])
     await order.run(store, undefined, { id: 'a' })
-    await sagaOperations(store).fork('a', { from: 'ship', newId: 'b' })
-    await order.get(store, 'b').result()
+    await sagaOperations(store).retry('a', { from: 'ship', acceptRepeats: ['ship'] })
+    await order.get(store, 'a').result()
     expect(cards).toEqual(['A', 'B'])
   })
 })

@@ -157,7 +157,7 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
     expect(undone).toEqual(['one'])
   })
 
-  it('a cancellation during the pivot takes effect if the pivot fails', async () => {
+  it('a cancellation during the pivot is refused, and has no effect even if the pivot fails', async () => {
     await using opened = await open()
     const { store } = opened
     const begun = deferred<void>()
@@ -178,14 +178,11 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
     await using runner = await startRunner(store, [cook])
     const handle = await cook.start(store, undefined, { id: 'c' })
     await begun.promise
-    await handle.cancel()
-    const unread = sql`select id from ${store.table('saga_signal')} where saga_id = 'c' and unread_in is not null`
-    await until(async () => (await store.query(unread)).length === 0) // the runner has read the request
-    await new Promise((resolve) => setImmediate(resolve))
+    expect(await handle.cancel()).toBe(false)
     expect(runner.stats().inMemory).toBe(1)
     gate.resolve()
-    await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
-    expect(ran).toEqual(['undone'])
+    await handle.result()
+    expect(ran).toEqual(['another way'])
   })
 })
 
@@ -235,7 +232,7 @@ describe.each(stores)('a child, on $name', ({ open }) => {
     await expect(handle.result()).rejects.toThrow('saga "p/c" is stuck')
   })
 
-  it('is not purged until its parent has ended', async () => {
+  it('is purged only together with its parent', async () => {
     await using opened = await open()
     const { store } = opened
     const child = saga('child', async (s) => s.step('a', () => 7))
@@ -257,11 +254,9 @@ describe.each(stores)('a child, on $name', ({ open }) => {
     expect(await sagaOperations(store).purge({ ids: ['p/c'] })).toBe(0)
     await using _runner = await startRunner(store, [parent, child])
     expect(await handle.result()).toBe(7)
-    let purged = 0 // purge skips sagas that ended in the current millisecond, so repeat it
-    await until(async () => {
-      purged += await sagaOperations(store).purge({})
-      return purged === 2
-    })
+    // A purge skips sagas that ended in the current millisecond, so repeat it.
+    await until(async () => (await sagaOperations(store).purge({})) === 1)
+    expect(await sagaOperations(store).count()).toBe(0)
   })
 })
 

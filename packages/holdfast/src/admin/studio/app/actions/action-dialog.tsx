@@ -10,6 +10,7 @@ import { capitalized, duration, formatCounted } from '../format.ts'
 import { Facts } from '../parts/basics.tsx'
 import { Dialog } from '../parts/dialog.tsx'
 import { ActionProgress } from './progress.tsx'
+import { RepeatChoice, type SagaChoice, StepChoice } from './saga-choices.tsx'
 import { ACTION_WORDS } from './words.ts'
 
 interface Props {
@@ -23,6 +24,8 @@ export interface Intent {
   readonly action: ActionName
   readonly filter: ActionRequest['filter']
   readonly signalName?: string | undefined
+  /** The calls of the one saga that is selected. */
+  readonly steps?: readonly string[] | undefined
   readonly onStart?: () => void
 }
 
@@ -34,7 +37,6 @@ const FIELDS: Partial<Record<ActionName, Partial<Record<'text' | 'json', { name:
       json: { name: 'payload', label: 'Payload' },
     },
     'sagas.skip': { json: { name: 'result', label: 'Result of the step' } },
-    'sagas.fork': { text: { name: 'from', label: 'First step to run again (optional)' } },
     'consumers.rename': { text: { name: 'to', label: 'New name' } },
   }
 
@@ -84,11 +86,7 @@ function ValuesForm({ intent, onClose, onValues }: Props & { onValues: (values: 
       {fields.text && (
         <label>
           {fields.text.label}{' '}
-          <input
-            required={intent.action !== 'sagas.fork'}
-            value={name}
-            onInput={(event) => setName(event.currentTarget.value)}
-          />
+          <input required value={name} onInput={(event) => setName(event.currentTarget.value)} />
         </label>
       )}
       {fields.json && (
@@ -115,17 +113,28 @@ function ValuesForm({ intent, onClose, onValues }: Props & { onValues: (values: 
 }
 
 function ConfirmationStep({
-  intent: { action, filter },
+  intent: { action, filter, steps = [] },
   values,
   onClose,
   onConfirm,
 }: Props & { values: object; onConfirm: (plan: ActionPlan) => void }) {
   const { verb, confirmVerb = verb, noun, isRisky } = ACTION_WORDS[action]
   const [result, setResult] = useState<ApiResult<ActionPlan> | undefined>(undefined)
-  useEffect(() => void call<ActionPlan>({ do: 'plan' }, { action, filter, ...values }).then(setResult), [])
+  const [choice, setChoice] = useState<SagaChoice>({})
+  useEffect(() => {
+    let isCurrent = true
+    setResult(undefined)
+    void call<ActionPlan>({ do: 'plan' }, { action, filter, ...values, ...choice }).then(
+      (planned) => isCurrent && setResult(planned),
+    )
+    return () => {
+      isCurrent = false
+    }
+  }, [choice])
   const plan = result?.failure ? undefined : result?.value
   return (
     <>
+      <StepChoice action={action} steps={steps} choice={choice} onChange={setChoice} />
       {!result && <p role="status">Counting…</p>}
       {result?.failure && (
         <p class="notice bad" role="alert">
@@ -153,6 +162,9 @@ function ConfirmationStep({
           </p>
           <pre>{plan.refused.sample.map(({ id, reason }) => `${id} ${reason}`).join('\n')}</pre>
         </>
+      )}
+      {'ids' in filter && filter.ids?.length === 1 && (
+        <RepeatChoice repeats={plan?.refused?.sample[0]?.repeats} choice={choice} onChange={setChoice} />
       )}
       {plan?.warnings && (
         <>

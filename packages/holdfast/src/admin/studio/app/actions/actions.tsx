@@ -44,10 +44,15 @@ export function Remedies({
   actions,
   id,
   signalName,
+  steps,
+  isSettled = false,
 }: {
   actions: readonly ActionName[]
   id: string
   signalName?: string | undefined
+  steps?: readonly string[]
+  /** True if the item needs no action, so that none is recommended. */
+  isSettled?: boolean
 }) {
   return (
     <ul class="remedies">
@@ -57,7 +62,12 @@ export function Remedies({
             action={action}
             filter={{ ids: [id] }}
             signalName={signalName}
-            isPrimary={action === 'sagas.signal' ? signalName !== undefined : !ACTION_WORDS[action].isRisky}
+            steps={steps}
+            isPrimary={
+              action === 'sagas.signal'
+                ? signalName !== undefined
+                : !isSettled && !ACTION_WORDS[action].isRisky
+            }
           />
           {ACTION_WORDS[action].effect}
         </li>

@@ -69,12 +69,6 @@ export const ACTION_WORDS: Record<ActionName, Words> = {
     effect: 'Closes the connection. Its open transaction is rolled back.',
     isRisky: true,
   },
-  'sagas.fork': {
-    verb: 'Fork',
-    noun: 'saga',
-    effect: 'Continues as a new saga from a step that you name. That step and all later ones run again.',
-    isRisky: true,
-  },
   'fences.reset': {
     verb: 'Reset',
     noun: 'fence',
@@ -103,7 +97,8 @@ export const ACTION_WORDS: Record<ActionName, Words> = {
   'sagas.retry': {
     verb: 'Retry',
     noun: 'saga',
-    effect: 'Runs the failed call again. Completed steps are repeated only if they were compensated.',
+    effect:
+      'Runs the failed call again, or goes back to a step that you choose. It repeats no effect unless you accept that.',
     isRequest: true,
   },
   'sagas.skip': {
@@ -116,6 +111,13 @@ export const ACTION_WORDS: Record<ActionName, Words> = {
     verb: 'Compensate',
     noun: 'saga',
     effect: 'Reverses the completed steps. The pivot and later steps keep their effect.',
+    isRisky: true,
+  },
+  'sagas.abandon': {
+    verb: 'Abandon',
+    noun: 'saga',
+    effect:
+      'Ends the saga and its children at once. Nothing is compensated. Use it if no other action helps.',
     isRisky: true,
   },
   'sagas.cancel': {

@@ -50,6 +50,7 @@ function Details({ saga }: { saga: SagaDetailsView }) {
       {waitsFor === 'retry' && (
         <p class="notice warn">
           The saga retries by itself, and continues when the call succeeds. Check the service that it calls.
+          After a fix, Retry ends the delay.
         </p>
       )}
       {deadLetters.map((deadLetter) => (
@@ -58,7 +59,13 @@ function Details({ saga }: { saga: SagaDetailsView }) {
       {waitsFor === 'reply' && deadLetters.length === 0 && <MissingReply id={id} />}
       {actions.length > 0 && (
         <Panel title="Actions">
-          <Remedies id={id} actions={actions} signalName={saga.awaitedSignals[0]} />
+          <Remedies
+            id={id}
+            actions={actions}
+            signalName={saga.awaitedSignals[0]}
+            steps={saga.timeline.flatMap(({ step }) => step || [])}
+            isSettled={saga.endedAtMs !== null && saga.cause === null}
+          />
         </Panel>
       )}
       {saga.error && <Causes error={saga.error} />}

@@ -1,0 +1,168 @@
+/** The database decides between a cancellation and a point of no return. A time-out is a failure. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { type SagaContext, silentLog } from 'holdfast'
+import { createAdmin } from 'holdfast/admin'
+import { advance } from 'holdfast/testing'
+import { describe, expect, it } from 'vitest'
+import { storeKinds } from '../../../../../test/support/stores.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import { holdfast } from '../../cli/run.ts'
+import { freshShop, openShop } from '../messages/shop.ts'
+
+const ANN = { actor: 'ann' }
+type Ending = (s: SagaContext, pass: () => void) => Promise<unknown>
+const POINTS: Record<string, Ending> = {
+  pivot: (s, pass) => s.pivot('charge', pass),
+  confirmation: (s, pass) => s.tcc('card', { try() {}, confirm: pass, cancel() {} }),
+  completion: async () => {},
+}
+
+describe.each(storeKinds)('a cancellation on %s', (kind) => {
+  it.each(Object.keys(POINTS))('wins if it commits just before the %s', async (point) => {
+    const { hf, url } = await freshShop(kind)
+    const web = openShop(url).hf
+    const [passed, compensated] = [new Set<string>(), new Map<string, unknown>()]
+    const inWeb = web.saga('checkout', async () => {})
+    const checkout = hf.saga('checkout', async (s) => {
+      const id = s.sagaId
+      const ending = POINTS[point] as Ending
+      const reservation = point === 'confirmation' && (await ending(s, () => void passed.add(id)))
+      // The step ends with the commit, before any notification can arrive.
+      await s.step('reserve', () => web.transaction((tx) => inWeb.get(id).cancel({ tx })), {
+        compensate: ({ result }) => void compensated.set(id, result),
+      })
+      if (reservation === false) await ending(s, () => void passed.add(id))
+    })
+    await hf.worker([checkout]).start()
+    for (let i = 0; i < 8; i++)
+      await expect(checkout.run(undefined)).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
+    expect([passed.size, [...compensated.values()]]).toEqual([0, Array(8).fill(true)])
+  })
+
+  it.each(Object.keys(POINTS))(
+    'returns true only if it prevents the %s, whenever it arrives',
+    async (point) => {
+      const { hf, url } = await freshShop(kind)
+      const inWeb = openShop(url).hf.saga('checkout', async () => {})
+      const [passed, answers] = [new Set<string>(), new Map<string, Promise<boolean>>()]
+      const checkout = hf.saga('checkout', async (s, i: number) => {
+        await s.step('reserve', async () => {
+          answers.set(
+            s.sagaId,
+            answers.get(s.sagaId) ?? sleep(i % 7).then(() => inWeb.get(s.sagaId).cancel()),
+          )
+          await sleep(i % 5)
+        })
+        await POINTS[point]?.(s, () => void passed.add(s.sagaId))
+      })
+      await hf.worker([checkout]).start()
+      for (let i = 0; i < 70; i++) {
+        const handle = await checkout.start(hf, i)
+        const isCompleted = await handle.result().then(
+          () => true,
+          () => false,
+        )
+        const isAccepted = await answers.get(handle.id)
+        expect({ isCompleted, hasPassed: passed.has(handle.id) }).toEqual({
+          isCompleted: !isAccepted,
+          hasPassed: !isAccepted && point !== 'completion',
+        })
+      }
+    },
+  )
+
+  it('returns false during and after the pivot, and tells the operator', async () => {
+    const { hf } = await freshShop(kind)
+    let finish: (() => void) | undefined
+    const checkout = hf.saga('checkout', async (s) => {
+      const after = await s.pivot('charge', () => new Promise<void>((resolve) => (finish = resolve)))
+      await after.receive('packed')
+    })
+    const admin = createAdmin(hf)
+    await hf.worker([checkout]).start()
+    const order = await checkout.start(hf, undefined, { id: 'a' })
+    await until(() => finish !== undefined)
+    expect(await order.cancel()).toBe(false)
+    finish?.()
+    await until(async () => (await admin.saga('a'))?.waitsFor === 'signal')
+    expect(await hf.transaction((tx) => order.cancel({ tx }))).toBe(false)
+    expect(await admin.run({ action: 'sagas.cancel', filter: { ids: ['a'] } }, ANN)).toMatchObject({
+      ids: [],
+      skipped: [{ reason: expect.stringContaining('point of no return') }],
+    })
+    await order.signal('packed')
+    await order.result()
+  })
+
+  it('holds if the saga was already failing, and an operator retries it', async () => {
+    const { hf } = await freshShop(kind)
+    let charges = 0
+    const checkout = hf.saga('checkout', async (s) => {
+      const compensate = async () => expect(await checkout.get('a').cancel()).toBe(true)
+      await s.step('charge', () => (++charges === 1 ? Promise.reject(new Error('down')) : 0), {
+        retry: { maxAttempts: 1 },
+        compensate,
+      })
+    })
+    const [worker, order] = [hf.worker([checkout]), await checkout.start(hf, undefined, { id: 'a' })]
+    await worker.drain()
+    expect((await createAdmin(hf).run({ action: 'sagas.retry', filter: { all: true } }, ANN)).ids).toEqual([
+      'a',
+    ])
+    await worker.drain()
+    expect([await order.state(), charges]).toEqual(['cancelled', 1])
+  })
+})
+
+describe.each(storeKinds)('a time-out on %s', (kind) => {
+  async function scene() {
+    const errors: string[] = []
+    const log = { ...silentLog, error: (...line: unknown[]) => void errors.push(JSON.stringify(line)) }
+    const shop = await freshShop(kind, { log })
+    return { ...shop, errors, admin: createAdmin(shop.hf) }
+  }
+
+  it('is logged and shown for sagas that only waited, and their retry keeps to the rate', async () => {
+    const { hf, url, admin, errors } = await scene()
+    let sent = 0
+    const mail = hf.saga('mail', (s) => s.step('send', () => void sent++), {
+      timeoutMs: 300_000,
+      rate: { limit: 5, perMs: 600_000 },
+    })
+    await Promise.all(Array.from({ length: 20 }, () => mail.start(hf, undefined)))
+    const worker = hf.worker([mail])
+    await advance(worker, 1_300_000)
+    expect([sent, errors.length]).toEqual([5, 15])
+    expect((await admin.gaveUp())?.groups).toMatchObject([
+      { count: { value: 15 }, reason: expect.stringContaining('timeoutMs') },
+    ])
+    expect((await holdfast(['status', '--max-stuck', '0', '--max-dead', '0', '--store', url])).code).toBe(1)
+    expect((await admin.run({ action: 'sagas.retry', filter: { all: true } }, ANN)).ids).toHaveLength(15)
+    await worker.drain()
+    expect(sent).toBe(10)
+    for (let window = 0; window < 2; window++) await advance(worker, 601_000)
+    expect(sent).toBe(20)
+  })
+
+  it('keeps the last error of its step, whose retry has the same key', async () => {
+    const { hf, admin } = await scene()
+    const keys = new Set<string>()
+    let isDown = true
+    const send = ({ key }: { key: string }) =>
+      keys.add(key) && isDown && Promise.reject(new Error('no route'))
+    const mail = hf.saga('mail', (s) => s.step('send', send, { retry: { maxAttempts: 1_000 } }), {
+      timeoutMs: 120_000,
+    })
+    const [worker, handle] = [hf.worker([mail]), await mail.start(hf, undefined, { id: 'a' })]
+    await advance(worker, 200_000)
+    await expect(handle.result()).rejects.toMatchObject({
+      code: 'SAGA_FAILED',
+      details: { error: { code: 'SAGA_TIMEOUT', causes: [{ message: 'no route' }] } },
+    })
+    expect((await admin.saga('a'))?.why).toMatch(/timeoutMs.*"send".*no route/)
+    isDown = false
+    await admin.run({ action: 'sagas.retry', filter: { all: true } }, ANN)
+    await worker.drain()
+    expect([await handle.state(), keys.size]).toEqual(['completed', 1])
+  })
+})

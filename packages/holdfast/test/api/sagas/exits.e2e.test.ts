@@ -1,0 +1,210 @@
+/** An operator can end a saga from every state, with no deploy and no help from the services that it calls. */
+import { defineSagaReplies, type SagaContext } from 'holdfast'
+import { type ActionRequest, createAdmin, type SagaAction } from 'holdfast/admin'
+import { describe, expect, it } from 'vitest'
+import { storeKinds } from '../../../../../test/support/stores.ts'
+import { until } from '../../../../../test/support/wait.ts'
+import { freshShop, record } from '../messages/shop.ts'
+
+const ANN = { actor: 'ann' }
+const HOUR = 3_600_000
+const HOURLY = { initialDelayMs: HOUR, maxDelayMs: HOUR }
+const ONCE = { maxAttempts: 1 }
+const fail = () => Promise.reject(new Error('down'))
+const giveUp = () => Promise.reject(new Error('sold out'))
+
+interface Tools {
+  /** The name of a step, which a deploy changes. */
+  readonly label: string
+  ask(s: SagaContext): Promise<unknown>
+}
+type Code = (s: SagaContext, tools: Tools) => Promise<unknown>
+const afterPivot =
+  (code: Code): Code =>
+  async (s, tools) =>
+    code((await s.pivot('accept', () => {})) as unknown as SagaContext, tools)
+const hang: Code = (s) => s.step('a', ({ signal }) => new Promise((_, reject) => (signal.onabort = reject)))
+const keepFailing: Code = (s) => s.step('a', fail, { retry: HOURLY })
+const sleep: Code = (s) => s.sleep('a', 1_000 * HOUR)
+const receive: Code = (s) => s.receive('never')
+const ask: Code = (s, tools) => tools.ask(s)
+const renamed: Code = (s, { label }) => s.step(label, () => {}).then(() => s.receive('packed'))
+const refund =
+  (compensateRetry: object): Code =>
+  (s, { label }) =>
+    s.step(label, () => {}, { compensate: fail, compensateRetry }).then(giveUp)
+
+/** The state, the code that leads to it, the action that ends it, and what a deploy does before that. */
+type Row = [state: string, code: Code, exit: SagaAction, deploy?: 'renames a step' | 'removes the saga']
+const STATES: Row[] = [
+  ['running/step', hang, 'sagas.cancel'],
+  ['running/retry', keepFailing, 'sagas.cancel'],
+  ['running/retry', keepFailing, 'sagas.skip'],
+  ['running/timer', sleep, 'sagas.cancel'],
+  ['running/signal', receive, 'sagas.cancel'],
+  ['running/reply', ask, 'sagas.cancel'],
+  ['running/step', afterPivot(hang), 'sagas.abandon'],
+  ['running/retry', afterPivot(keepFailing), 'sagas.skip'],
+  ['running/timer', afterPivot(sleep), 'sagas.abandon'],
+  ['running/signal', afterPivot(receive), 'sagas.signal'],
+  ['running/reply', afterPivot(ask), 'sagas.abandon'],
+  ['running/code', renamed, 'sagas.retry', 'renames a step'],
+  ['running/code', renamed, 'sagas.abandon', 'renames a step'],
+  ['running/signal', receive, 'sagas.abandon', 'removes the saga'],
+  ['compensating/retry', refund(HOURLY), 'sagas.skip'],
+  ['compensating/code', refund(HOURLY), 'sagas.abandon', 'renames a step'],
+  ['stuck/operator', refund(ONCE), 'sagas.skip'],
+  ['stuck/operator', afterPivot((s) => s.step('a', fail, { retry: ONCE })), 'sagas.compensate'],
+  ['stuck/operator', afterPivot(giveUp), 'sagas.compensate'],
+]
+const FIELDS: Partial<Record<SagaAction, object>> = {
+  'sagas.retry': { from: 'label', acceptRepeats: ['label'] },
+  'sagas.signal': { name: 'never' },
+}
+
+describe.each(storeKinds)('an operator on %s', (kind) => {
+  describe.each(['parent', 'child'])('ends a %s', (role) => {
+    it.each(STATES.map((row) => [row[0], row[2], row] as const))(
+      'from %s with %s',
+      async (state, exit, row) => {
+        const [, code, , deploy] = row
+        const { hf, orders } = await freshShop(kind)
+        const [admin, on] = [createAdmin(hf), defineSagaReplies(hf, 'replies')]
+        function define(label: string) {
+          const tools: Tools = {
+            label,
+            ask: (s) => s.message('a', orders, 'placed', { id: 'a', n: 1 }, { reply: { on } }),
+          }
+          const subject = hf.saga('subject', (s) => code(s, tools))
+          return { subject, parent: hf.saga('parent', (s) => s.child('child', subject, undefined)) }
+        }
+        const stateOf = async (id: string) =>
+          admin.saga(id).then((saga) => `${saga?.state}/${saga?.waitsFor}`)
+        const id = role === 'child' ? 'a/child' : 'a'
+        const first = define('label')
+        const worker = hf.worker([first.subject, first.parent])
+        await worker.start()
+        await (role === 'child' ? first.parent : first.subject).start(hf, undefined, { id: 'a' })
+        if (deploy !== undefined) {
+          await until(async () => /signal|retry/.test(await stateOf(id)))
+          await worker.stop()
+          const { subject, parent } = define('print label')
+          await hf.worker(deploy === 'removes the saga' ? [parent] : [subject, parent]).start()
+          if (code === renamed) await subject.get(id).signal('packed')
+        }
+        await until(async () => (await stateOf(id)) === state)
+        if (state === 'running/step')
+          await until(async () => (await admin.saga(id))?.timeline.at(-1)?.step === 'a')
+
+        expect((await admin.saga(id))?.actions).toContain(exit)
+        const request = { action: exit, filter: { ids: [id] }, ...FIELDS[exit] } as ActionRequest
+        // A skip is refused until the worker has parked the saga.
+        await until(async () => (await admin.run(request, ANN)).ids.length === 1)
+        for (const ended of [id, 'a']) await until(async () => (await stateOf(ended)).endsWith('/null'))
+      },
+    )
+  })
+
+  it('ends a saga that waits for a limit, and one that no worker has ever had', async () => {
+    const { hf } = await freshShop(kind)
+    const limited = hf.saga('limited', async () => {}, { rate: { limit: 1, perMs: 1_000 * HOUR } })
+    const [admin, worker] = [createAdmin(hf), hf.worker([limited])]
+    await limited.start(hf, undefined)
+    await worker.drain()
+    await limited.start(hf, undefined, { id: 'a' })
+    await hf.saga('unknown', async () => {}).start(hf, undefined, { id: 'b' })
+    await admin.run({ action: 'sagas.cancel', filter: { ids: ['a'] } }, ANN)
+    await admin.run({ action: 'sagas.abandon', filter: { ids: ['b'] } }, ANN)
+    await worker.drain()
+    expect([(await admin.saga('a'))?.state, (await admin.saga('b'))?.state]).toEqual([
+      'cancelled',
+      'cancelled',
+    ])
+  })
+
+  it('abandons a parent with its child, names the effects that stay, and cannot revive them', async () => {
+    const { hf, effects } = await freshShop(kind)
+    const undo = { compensate: (tx: Parameters<typeof record>[0]) => record(tx, 'undo') }
+    const child = hf.saga('child', (s) =>
+      s.transaction('pay', (tx) => record(tx, 'pay'), undo).then(() => s.receive('x')),
+    )
+    const parent = hf.saga('parent', (s) => s.child('child', child, undefined))
+    const [admin, worker, filter] = [createAdmin(hf), hf.worker([parent, child]), { ids: ['a'] }]
+    const order = await parent.start(hf, undefined, { id: 'a' })
+    await worker.drain()
+    const { warnings } = await admin.run({ action: 'sagas.abandon', filter }, ANN)
+    await worker.drain()
+    expect(warnings).toEqual([expect.stringContaining('"child/pay" is not compensated')])
+    await expect(order.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED', outcome: 'unknown' })
+    expect([await child.get('a/child').state(), await effects()]).toEqual(['cancelled', ['pay']])
+    expect((await admin.run({ action: 'sagas.retry', filter, from: 'child' }, ANN)).ids).toEqual([])
+  })
+
+  it('tries a failing call now, but not with "retry all" or while an attempt runs', async () => {
+    const { hf } = await freshShop(kind)
+    const attempts: (() => void)[] = []
+    const work = ({ attempt }: { attempt: number }) =>
+      attempt === 1 ? fail() : new Promise<void>((resolve) => attempts.push(resolve))
+    const job = hf.saga('job', (s) => s.step('send', work, { retry: HOURLY }))
+    const [admin, worker, filter] = [createAdmin(hf), hf.worker([job]), { ids: ['a'] }]
+    const handle = await job.start(hf, undefined, { id: 'a' })
+    await worker.drain()
+    expect((await admin.run({ action: 'sagas.retry', filter: { all: true } }, ANN)).ids).toEqual([])
+    expect((await admin.run({ action: 'sagas.retry', filter }, ANN)).ids).toEqual(['a'])
+    await worker.start()
+    await until(() => attempts.length === 1)
+    for (const action of ['sagas.retry', 'sagas.skip'] as const)
+      expect((await admin.run({ action, filter }, ANN)).skipped).toMatchObject([
+        { reason: expect.stringContaining('an attempt that is running') },
+      ])
+    attempts[0]?.()
+    await handle.result()
+  })
+
+  it('must say which of two failing calls to skip', async () => {
+    const { hf } = await freshShop(kind)
+    const job = hf.saga('job', (s) =>
+      Promise.all(['a', 'b'].map((name) => s.step(name, fail, { retry: HOURLY }))),
+    )
+    const [admin, worker] = [createAdmin(hf), hf.worker([job])]
+    const skip = { action: 'sagas.skip', filter: { ids: ['j'] } } as const
+    const handle = await job.start(hf, undefined, { id: 'j' })
+    await worker.drain()
+    expect((await admin.run(skip, ANN)).skipped).toMatchObject([
+      { reason: expect.stringContaining('"a", "b"') },
+    ])
+    await admin.run({ ...skip, step: 'b', result: 2 }, ANN)
+    await admin.run({ ...skip, result: 1 }, ANN)
+    await worker.drain()
+    expect(await handle.result()).toEqual([1, 2])
+  })
+
+  it('corrects a skip without running the step, and accepts what the wrong result has caused', async () => {
+    const { hf, effects } = await freshShop(kind)
+    let runs = 0
+    const order = hf.saga('order', async (s) => {
+      const after = await s.pivot('accept', () => {})
+      const label = await after.step<{ code: string }>('label', () => fail().finally(() => runs++), {
+        retry: ONCE,
+      })
+      const { code } = label
+      await after.transaction('print', (tx) => record(tx, code))
+      await after.receive('packed')
+    })
+    const [admin, worker] = [createAdmin(hf), hf.worker([order])]
+    const skip = { action: 'sagas.skip', filter: { ids: ['a'] } } as const
+    const handle = await order.start(hf, undefined, { id: 'a' })
+    for (const result of [undefined, { code: 'wrong' }]) {
+      await worker.drain()
+      expect(await handle.state()).toBe('stuck')
+      expect((await admin.run({ ...skip, result }, ANN)).ids).toEqual(['a'])
+    }
+    await worker.drain()
+    const correction = { ...skip, step: 'label', result: { code: 'right' } }
+    expect((await admin.run(correction, ANN)).skipped).toMatchObject([{ repeats: ['print'] }])
+    await admin.run({ ...correction, acceptRepeats: ['print'] }, ANN)
+    await handle.signal('packed')
+    await worker.drain()
+    expect([await handle.state(), runs, await effects()]).toEqual(['completed', 1, ['wrong', 'right']])
+  })
+})
