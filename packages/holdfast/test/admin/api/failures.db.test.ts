@@ -67,40 +67,48 @@ describe.each(inThisRun(storeKinds))('work that gave up on %s', (kind) => {
     expect((await admin.run({ action: 'sagas.retry', filter: { all: true } }, ANN)).ids).toEqual([])
   })
 
-  it.each(['s.all', 'Promise.all'])('repeats only compensated and failed calls, with %s', async (form) => {
-    const { hf, effects } = await freshShop(kind)
-    let isDown = true
-    const reserve = hf.saga('reserve', (s) =>
-      s.transaction('reserve', (tx) => record(tx, 'reserve'), { compensate: (tx) => record(tx, 'release') }),
-    )
-    const mail = (s: SagaContext<Parameters<typeof record>[0]>) =>
-      s.transaction('mail', (tx) => record(tx, 'mail'))
-    const charge = (s: SagaContext) =>
-      s.step(
-        'charge',
-        async () => {
-          await expect.poll(effects).toContain('mail')
-          if (isDown) throw new Error('down')
-        },
-        ONCE,
+  it.each(['s.all', 'Promise.all'])(
+    'names the concurrent calls behind a compensated child, with %s',
+    async (form) => {
+      const { hf, effects } = await freshShop(kind)
+      let isDown = true
+      const reserve = hf.saga('reserve', (s) =>
+        s.transaction('reserve', (tx) => record(tx, 'reserve'), {
+          compensate: (tx) => record(tx, 'release'),
+        }),
       )
-    const order = hf.saga('order', async (s) => {
-      await s.child('stock', reserve, undefined)
-      await (form === 's.all' ? s.all('both', { charge, mail }) : Promise.all([charge(s), mail(s)]))
-      return s.receive('approved')
-    })
-    const worker = hf.worker([order, reserve])
-    await order.start(hf, undefined, { id: 'o' })
-    await order.get('o').signal('approved', 'yes')
-    await worker.drain()
-    isDown = false
-    expect(
-      (await createAdmin(hf).run({ action: 'sagas.retry', filter: { name: 'order' } }, ANN)).ids,
-    ).toEqual(['o'])
-    await worker.drain()
-    expect(await order.get('o').result()).toBe('yes')
-    expect(await effects()).toEqual(['reserve', 'mail', 'release', 'reserve'])
-  })
+      const mail = (s: SagaContext<Parameters<typeof record>[0]>) =>
+        s.transaction('mail', (tx) => record(tx, 'mail'))
+      const charge = (s: SagaContext) =>
+        s.step(
+          'charge',
+          async () => {
+            await expect.poll(effects).toContain('mail')
+            if (isDown) throw new Error('down')
+          },
+          ONCE,
+        )
+      const order = hf.saga('order', async (s) => {
+        await s.child('stock', reserve, undefined)
+        await (form === 's.all' ? s.all('both', { charge, mail }) : Promise.all([charge(s), mail(s)]))
+        return s.receive('approved')
+      })
+      const worker = hf.worker([order, reserve])
+      await order.start(hf, undefined, { id: 'o' })
+      await order.get('o').signal('approved', 'yes')
+      await worker.drain()
+      isDown = false
+      const [admin, retry] = [createAdmin(hf), { action: 'sagas.retry', filter: { ids: ['o'] } } as const]
+      const acceptRepeats = ['charge', 'mail'].map((step) =>
+        form === 's.all' ? `both/${step}/${step}` : step,
+      )
+      expect(await admin.run(retry, ANN)).toMatchObject({ ids: [], skipped: [{ repeats: acceptRepeats }] })
+      expect((await admin.run({ ...retry, acceptRepeats }, ANN)).ids).toEqual(['o'])
+      await worker.drain()
+      expect(await order.get('o').result()).toBe('yes')
+      expect(await effects()).toEqual(['reserve', 'mail', 'release', 'reserve', 'mail'])
+    },
+  )
 })
 
 it('keeps two errors of the database apart, and names the column', async () => {

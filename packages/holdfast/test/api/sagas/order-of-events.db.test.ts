@@ -103,7 +103,7 @@ describe.each(inThisRun(storeKinds))('the order of events on %s', (kind) => {
       const end = await order
         .get(id)
         .result()
-        .catch(({ code }) => (code === 'SAGA_CANCELLED' ? 'expired' : code))
+        .catch(({ code, details }) => (details.error?.code === 'SAGA_TIMEOUT' ? 'expired' : code))
       expect([id, end]).toEqual([id, isPaid ? 'paid' : 'expired'])
     }
   })

@@ -3,7 +3,6 @@
 import { describe, expect, it } from 'vitest'
 import { until } from '../../../../../../test/support/wait.ts'
 import { deferred } from '../../../../src/core/time/deferred.ts'
-import { sql } from '../../../../src/store/sql/sql.ts'
 import { sagaOperations } from '../admin/operations.ts'
 import { saga } from '../engine.ts'
 import { reusedStores as stores } from '../reused.ts'
