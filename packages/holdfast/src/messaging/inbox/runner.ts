@@ -13,7 +13,7 @@ import { idempotencyRecordOf } from './handle.ts'
 import { holdLease } from './hold-lease.ts'
 import type { MessageSource } from './message-source.ts'
 import { deleteParked } from './parked-rows.ts'
-import { type DeadLetterRetry, type Disposition, pendingRowsOf, type Work } from './work.ts'
+import { type DeadLetterRetry, type Disposition, pendingRowsOf, type Retry, type Work } from './work.ts'
 
 export interface HandlerTotals {
   handled: number
@@ -26,6 +26,11 @@ export interface HandlerTotals {
 
 /** A message becomes a dead letter after it has ended this many processes, whatever `maxAttempts` allows. */
 const CRASHES_MAX = 5
+/**
+ * A message is parked after this many consecutive store failures, so that it cannot block other keys. The
+ * failures may affect only one key, for example if the handler uses a second database for that key.
+ */
+const PARK_FROM_STORE_FAILURES = 3
 const BOOKKEEPING = { isolation: 'read-committed', timeoutMs: 5_000, urgent: true } as const
 
 /**
@@ -151,7 +156,9 @@ export class HandlerRunner {
     if (cause === 'lost') return { kind: 'dropped' }
     if (cause === 'store') return this.#wait(source, work, error)
     const kind = onFailure === 'skip' ? 'aside' : 'wait'
-    if (isHoldfastError(error, 'HANDLER_MISSING')) return this.#wait(source, work, error, kind)
+    // A deploy takes long. In memory, the message would use up the prefetch, and no operator would see its error.
+    if (isHoldfastError(error, 'HANDLER_MISSING'))
+      return { ...this.#wait(source, work, error), kind, isShortOutage: false }
     if (isInvalid || work.attempt >= retry.maxAttempts) return this.#storeDeadLetter(source, work, error)
     const waitMs = this.#life.pauseMs(work.attempt, retry)
     this.#report(source, work, error)
@@ -162,7 +169,7 @@ export class HandlerRunner {
       storeFailures: 0,
       counted: true,
     })
-    return { kind, waitMs }
+    return { kind, waitMs, isShortOutage: false }
   }
 
   /** Only a failure with the cause `callback` counts as an attempt. */
@@ -205,12 +212,16 @@ export class HandlerRunner {
   }
 
   /** Waits for the store, a service or a deploy, without counting an attempt. */
-  #wait(source: MessageSource, work: Work, error: unknown, kind: 'wait' | 'aside' = 'wait'): Disposition {
+  #wait(source: MessageSource, work: Work, error: unknown): Retry {
     const { retry } = this.#options
     work.storeFailures += 1
     work.error = errorJson(error)
     this.#report(source, work, error)
-    return { kind, waitMs: this.#life.pauseMs(work.storeFailures, retry) }
+    return {
+      kind: 'wait',
+      waitMs: this.#life.pauseMs(work.storeFailures, retry),
+      isShortOutage: work.storeFailures < PARK_FROM_STORE_FAILURES,
+    }
   }
 
   /**

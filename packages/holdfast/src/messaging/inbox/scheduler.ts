@@ -7,13 +7,7 @@ import { type KeyQueue, KeyQueues } from './key-queues.ts'
 import type { MessageSource } from './message-source.ts'
 import { toStorableMessage } from './received-message.ts'
 import type { HandlerRunner } from './runner.ts'
-import { type DeadLetterRetry, type Disposition, mayBatch, newWork, type Work } from './work.ts'
-
-/**
- * A message is parked after this many consecutive store failures, so that it cannot block other keys. The
- * failures may affect only one key, for example if the handler uses a second database for that key.
- */
-const PARK_FROM_STORE_FAILURES = 3
+import { type DeadLetterRetry, type Disposition, mayBatch, newWork, type Retry, type Work } from './work.ts'
 
 /** Parking costs writes, so busy keys first get this time to free half of the prefetch. */
 const FULL_MS = 100
@@ -196,7 +190,7 @@ export class MessageScheduler {
         return
       case 'wait':
       case 'aside':
-        this.#retryLater(keyQueue, disposition.waitMs, disposition.kind === 'wait')
+        this.#retryLater(keyQueue, disposition)
         return
       case 'dropped':
     }
@@ -223,11 +217,11 @@ export class MessageScheduler {
     )
   }
 
-  #retryLater(keyQueue: KeyQueue<Work, MessageSource>, waitMs: number, blocksKey: boolean): void {
+  #retryLater(keyQueue: KeyQueue<Work, MessageSource>, { kind, waitMs, isShortOutage }: Retry): void {
     if (!this.#keyQueues.isOpen(keyQueue.owner)) return
     const { parking } = keyQueue.owner
-    const { isParked, storeFailures } = keyQueue.items[0] as Work
-    const isShortOutage = storeFailures > 0 && storeFailures < PARK_FROM_STORE_FAILURES
+    const { isParked } = keyQueue.items[0] as Work
+    const blocksKey = kind === 'wait'
     if (!isParked && (isShortOutage || parking.isFull)) {
       this.#wakeLater(blocksKey ? keyQueue : this.#keyQueues.setAside(keyQueue), waitMs)
       return

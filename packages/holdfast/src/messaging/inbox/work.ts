@@ -75,6 +75,15 @@ export function mayBatch(work: Work): boolean {
   return work.attempt === 1 && !work.counted && !work.redelivered && work.retried === undefined
 }
 
+/** Retry the message after a pause. */
+export interface Retry {
+  /** With `wait`, later messages of its key wait. With `aside`, they overtake it. */
+  readonly kind: 'wait' | 'aside'
+  readonly waitMs: number
+  /** True if an outage has only just begun. The message then waits in memory, and is not parked. */
+  readonly isShortOutage: boolean
+}
+
 /** Tells the scheduler what to do with a message or batch after an attempt. */
 export type Disposition =
   /** The message is finished. */
@@ -83,9 +92,6 @@ export type Disposition =
   | { readonly kind: 'alone' }
   /** Run the messages of the batch one by one. */
   | { readonly kind: 'singly' }
-  /** Retry the message after a pause. Later messages of its key wait. */
-  | { readonly kind: 'wait'; readonly waitMs: number }
-  /** Retry the message after a pause. Later messages of its key overtake it. */
-  | { readonly kind: 'aside'; readonly waitMs: number }
+  | Retry
   /** The partition is lost. The broker delivers the message again. */
   | { readonly kind: 'dropped' }
