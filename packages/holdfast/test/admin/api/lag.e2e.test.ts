@@ -6,6 +6,7 @@ import { createAdmin } from 'holdfast/admin'
 import { createMetrics } from 'holdfast/prometheus'
 import { memoryBroker } from 'holdfast/testing'
 import { describe, expect, it, onTestFinished } from 'vitest'
+import { z } from 'zod'
 import { root } from '../../../../../test/support/checkout.ts'
 import { type StoreKind, storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
@@ -79,8 +80,9 @@ async function openScene(kind: StoreKind) {
         dead_letter: 'failed_at requested_at',
         saga: 'started_at due_at mismatched_at',
         saga_call: 'began_at due_at',
+        saga_request: 'requested_at',
         saga_signal: 'sent_at',
-        saga_schedule: 'last_tick',
+        saga_schedule: 'last_tick requested_at',
         two_phase: 'decided_at',
       }
       for (const [table, columns] of Object.entries(times))
@@ -154,6 +156,27 @@ const WAITS: Record<
       await admin.run({ action: 'dead-letters.retry', filter: { all: true } }, ANN)
     },
   ],
+  'a consumer is paused': [
+    ['mail', 'paused'],
+    async ({ admin, consume, publish }) => {
+      await consume()
+      await admin.run({ action: 'workers.pause', filter: { name: 'mail' } }, ANN)
+      await publish()
+      await consume()
+    },
+  ],
+  'a consumer lacks the type of an event': [
+    ['mail', 'deploy a worker that declares it'],
+    async ({ hf, publish }) => {
+      const older = hf.topic('orders', { events: { older: z.string() }, key: String })
+      await publish()
+      await hf.worker([older.consumer('mail', { older: nothing }, { retry })]).drain()
+    },
+  ],
+  'a start from SQL waits for a worker': [
+    ['trip', 'A start from SQL'],
+    ({ execute }) => execute("insert into @saga_request (request_id, name) values ('r', 'trip')"),
+  ],
   'a saga waits for a worker': [['trip', 'waits for a worker'], ({ start }) => start(async () => {})],
   'a saga waits for its delay': [null, ({ start }) => start(async () => {}, DAY_MS)],
   'a saga sleeps': [null, ({ run }) => run((s) => s.sleep('nap', DAY_MS))],
@@ -164,6 +187,13 @@ const WAITS: Record<
     async ({ admin, run }) => {
       await run((s) => s.receive('go'))
       await admin.run({ action: 'sagas.signal', filter: { ids: ['t'] }, name: 'go' }, ANN)
+    },
+  ],
+  'a sleeping saga is cancelled': [
+    ['trip', 'waits for a worker'],
+    async ({ admin, run }) => {
+      await run((s) => s.sleep('nap', DAY_MS))
+      await admin.run({ action: 'sagas.cancel', filter: { ids: ['t'] } }, ANN)
     },
   ],
   'a saga waits for a reply': [
@@ -215,6 +245,14 @@ const WAITS: Record<
     ['trip', 'Step "book" failed: the key is revoked'],
     ({ run }) => run((s) => s.step('book', fail, { retry })),
   ],
+  'a step fails beside a branch that waits for a signal': [
+    ['trip', 'Step "book" failed: the key is revoked'],
+    ({ run }) => run((s) => Promise.all([s.receive('go'), s.step('book', fail, { retry })])),
+  ],
+  'the service of a step is down, which costs no attempt': [
+    ['trip', 'ECONNREFUSED'],
+    ({ run }) => run((s) => s.http('book', { url: 'http://127.0.0.1:2/', retry })),
+  ],
   'a compensation fails': [
     ['trip', 'compensation of step "charge" failed: the key is revoked'],
     failToRefund,
@@ -227,6 +265,13 @@ const WAITS: Record<
   'a schedule is overdue': [
     ['report', 'has not started'],
     ({ hf }) => hf.worker([hf.cron('report', '* * * * *', nothing)]).drain(),
+  ],
+  'a requested run of a schedule waits': [
+    ['report', 'has not started'],
+    async ({ hf, admin }) => {
+      await hf.worker([hf.cron('report', '0 0 29 2 *', nothing)]).drain()
+      await admin.run({ action: 'schedules.run', filter: { name: 'report' } }, ANN)
+    },
   ],
   'a two-phase decision is open': [
     ['default', 'every participant'],

@@ -11,6 +11,7 @@
  * Each outbox, consumer and kind of saga is read on its own, so that one backlog hides no other.
  */
 
+import { consumerScope } from '../../../messaging/dead-letters/source.ts'
 import { readGroupStats } from '../../../messaging/queue/stats.ts'
 import { leaseEnd } from '../../../primitives/lease/heartbeat.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
@@ -27,7 +28,7 @@ import { summarizeSagas } from './saga-summaries.ts'
 import { UNFINISHED } from './sagas.ts'
 import { readTwoPhase } from './two-phase.ts'
 import { REQUESTED, readTopics } from './unattended.ts'
-import { readSchedules } from './workers.ts'
+import { readPausedScopes, readSchedules } from './workers.ts'
 
 /** Each read, with the part of Holdfast whose tables it needs. */
 const PARTS = {
@@ -108,10 +109,15 @@ async function ofOutboxes(reader: BoundedReader): Promise<Lag[]> {
 
 async function ofQueue(reader: BoundedReader): Promise<Lag[]> {
   const unread = (await readTopics(reader)).filter(({ groups }) => groups.length === 0)
+  const behind = (await readGroupStats(reader.store, 0)).filter(({ oldestAgeMs }) => oldestAgeMs > 0)
+  const paused = behind.length === 0 ? [] : await readPausedScopes(reader)
   return [
-    ...(await readGroupStats(reader.store, 0)).map(({ topic, group, oldestAgeMs }) =>
-      lagOf('consumer', group, oldestAgeMs, 'Events wait for the consumer', { topic, messages: 'queued' }),
-    ),
+    ...behind.map(({ topic, group, oldestAgeMs }) => {
+      const why = paused.includes(consumerScope({ topic, group }))
+        ? 'An operator has paused the consumer'
+        : 'Events wait for the consumer'
+      return lagOf('consumer', group, oldestAgeMs, why, { topic, messages: 'queued' })
+    }),
     ...unread.map(({ topic, oldest }) =>
       lagOf('topic', topic, Number(oldest), 'No consumer reads the topic'),
     ),
