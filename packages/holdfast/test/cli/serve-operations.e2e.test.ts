@@ -1,4 +1,5 @@
 import { createServer } from 'node:http'
+import { createAdmin } from 'holdfast/admin'
 import { expect, it } from 'vitest'
 import { freshHoldfast } from '../../../../test/support/fresh-holdfast.ts'
 import { until } from '../../../../test/support/wait.ts'
@@ -24,6 +25,33 @@ it('runs other transactions while a service hangs with more calls than the runne
   await client.call(startSaga, start('payment', 'accounts'))
   const { success } = await client.call(readSaga, { id: 'payment', waitTimeoutMs: 60_000 })
   expect([success?.state, hanging]).toEqual(['completed', 100])
+})
+
+it('erases the results of a transaction also from the event at its end, and names its services', async () => {
+  await using db = await freshHoldfast('postgres')
+  let events = 0
+  await using crm = await listen(
+    createServer(({ url }, response) => {
+      events += Number(url === '/events')
+      response.end('{"result":"Marker Lane","handled":true}')
+    }),
+  )
+  const { client } = await serve({ store: db.url, services: { crm: { url: crm.url, topics: ['ends'] } } })
+  const inputJson = JSON.stringify({ steps: [{ service: 'crm', action: 'a' }], publishTo: 'ends' })
+  await client.call(startSaga, { name: 'transaction', id: 'o7', inputJson })
+  const count = async (rows: string) => (await db.query(`select from holdfast.holdfast_${rows}`)).length
+  await until(async () => events === 1 && (await count('queue_pending')) === 0)
+  const copies = "queue_message where payload like '%Marker Lane%'"
+  expect(await count(copies)).toBe(1)
+
+  const { warnings } = await createAdmin(db.hf).run(
+    { action: 'data.erase', filter: { sagaId: 'o7' } },
+    { actor: 'ann' },
+  )
+  expect({ copies: await count(copies), warnings }).toEqual({
+    copies: 0,
+    warnings: [expect.stringContaining('holdfast erase --saga-id o7')],
+  })
 })
 
 it('reports its health and metrics, accepts two tokens, and shows none', async () => {

@@ -7,20 +7,22 @@ import { parseJsonOr } from '../../core/validation/json.ts'
 import { firstLine } from '../../integrations/thrift-server/exceptions.ts'
 import { EncodedPayload, type OutboundMessage } from '../../messaging/outbox/message.ts'
 import { readRefusedStart } from '../../workflows/saga/journal/refused-start.ts'
-import type { SagaEnd, SagaRow } from '../../workflows/saga/journal/rows.ts'
-import { replyKey } from '../../workflows/saga/message-step.ts'
+import { type SagaEnd, type SagaRow, sagaIdentity } from '../../workflows/saga/journal/rows.ts'
+import { MESSAGE_HEADERS, replyKey } from '../../workflows/saga/message-step.ts'
 
 /** Larger results are left out, because consumers would refuse the event. */
 const MAX_RESULTS_BYTES = 900_000
 
 /** The event's type is the final state. Returns undefined if the transaction has not asked for an event. */
-export function endEventOf({ id, input }: SagaRow, end: SagaEnd): OutboundMessage | undefined {
+export function endEventOf({ id, incarnation, input }: SagaRow, end: SagaEnd): OutboundMessage | undefined {
   const topic = topicOf(input)
   if (topic === undefined) return undefined
   const data = end.state === 'completed' ? successJson(id, end) : failureJson(id, end)
   const payload = new EncodedPayload(`{"type":"${end.state}","data":${data}}`, 'publish')
+  // The event has a copy of the results. An erasure of the saga finds it by this header.
+  const headers = { [MESSAGE_HEADERS.saga]: sagaIdentity(id, incarnation) }
   // The journal may send its commit twice. Consumers then recognize the id.
-  return { id: randomUUID(), topic, key: replyKey(id), payload }
+  return { id: randomUUID(), topic, key: replyKey(id), payload, headers }
 }
 
 /** Joins the results of the steps, each of which is JSON text. */

@@ -97,7 +97,8 @@ async function describeUnreached(
   sagas: readonly Found[],
 ): Promise<string[]> {
   const { table, dialect } = tx.store
-  // The journal does not record on which database a transaction step has run.
+  // The journal does not record on which database a transaction step has run, nor what a plain step has called.
+  // `callStep` and the transactions of `holdfast serve` reach participants from plain steps.
   const callers = await tx.query<{ id: string }>(
     sql`select id from ${table('saga')} as s where ${dialect.isOneOf(
       sql`id`,
@@ -105,7 +106,7 @@ async function describeUnreached(
       sagas.map(({ id }) => id),
     )}
       and exists (select 1 from ${table('saga_call')} as c where c.incarnation = s.incarnation
-        and c.kind in ('http', 'thrift', 'tcc', 'message', 'transaction', 'two-phase')) order by id`,
+        and c.kind in ('step', 'http', 'thrift', 'tcc', 'message', 'transaction', 'two-phase')) order by id`,
   )
   const lines = callers.map(
     ({ id }) => `${id}: if its steps ran in other databases, run "holdfast erase --saga-id ${id}" in each`,
