@@ -1,8 +1,10 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { messageOf } from '../../core/errors/thrown.ts'
+import { isName } from '../../core/validation/arguments.ts'
 import { reviveResult } from '../../core/validation/codec.ts'
 import { checkSchema, type StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
 import { parseExactJson } from '../../primitives/thrift/exact-json.ts'
+import type { RefusalDetails } from './errors.ts'
 import type { StepOutcome } from './participant.ts'
 import { describeStepCall, isForward, type StepCall } from './step.ts'
 
@@ -13,6 +15,18 @@ export interface StepAnswer {
   readonly repeated: boolean
   /** True if the participant has announced the tags of Holdfast's codec. In other JSON, they are data. */
   readonly isTagged: boolean
+}
+
+/** Builds a participant's refusal from unchecked fields. It ignores malformed ones, so that the refusal reaches the saga. */
+export function refusalFrom(subject: string, given: Readonly<Record<string, unknown>>): Error {
+  const { message, details } = given
+  const reason = isName('', given.reason) === true ? (given.reason as string) : 'refused'
+  const hasDetails = typeof details === 'object' && details !== null && !Array.isArray(details)
+  return new HoldfastError('STEP_REFUSED', {
+    reason,
+    message: `${subject}: ${typeof message === 'string' ? message : reason}`,
+    ...(hasDetails && { details: details as RefusalDetails }),
+  })
 }
 
 /** @throws STEP_ANSWER_INVALID */

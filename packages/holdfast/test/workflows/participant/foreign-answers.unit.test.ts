@@ -40,6 +40,20 @@ it.each([
   })
 })
 
+it.each([{}, { message: { toString: 1 } }, { details: [1] }])(
+  'keeps a refusal, and leaves out its malformed fields: %j',
+  async (fields) => {
+    const error = { code: 'STEP_REFUSED', reason: 'no_money', ...fields }
+    const fetch = async () => Response.json({ error }, { status: 409 })
+    const call = callStep('http://a', { saga: 's', step: 's', phase: 'do', epoch: 1n, fetch })
+    await expect(call).rejects.toMatchObject({
+      code: 'STEP_REFUSED',
+      message: expect.stringMatching(/: no_money$/),
+    })
+    await expect(call).rejects.not.toHaveProperty('details.details')
+  },
+)
+
 it('does not fail a call because the Thrift server has closed a pooled connection', async () => {
   const server = createServer((socket) =>
     socket.once('data', (request) => {

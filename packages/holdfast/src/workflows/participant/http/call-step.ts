@@ -14,10 +14,10 @@ import {
 import type { StandardSchemaV1 } from '../../../core/validation/standard-schema.ts'
 import { type HttpAnswer, type NoAnswerError, postJson } from '../../../primitives/http/post-json.ts'
 import { remoteCallEntries } from '../call-options.ts'
-import { isOutOfOrderCode, type RefusalDetails } from '../errors.ts'
+import { isOutOfOrderCode } from '../errors.ts'
 import type { StepOutcome } from '../participant.ts'
 import { describeStepCall, type StepCall } from '../step.ts'
-import { decodeAnswer, type StepAnswer } from '../step-answer.ts'
+import { decodeAnswer, refusalFrom, type StepAnswer } from '../step-answer.ts'
 import { errorIn, httpFailure, noHttpAnswer } from '../unanswered.ts'
 import { invalidCall, STEP_HEADERS, stepHeaders } from './wire.ts'
 
@@ -104,14 +104,7 @@ export async function sendHttpStep(
 function errorOf(subject: string, shown: string, call: StepCall, response: HttpAnswer): Error {
   const { status } = response
   const error = errorIn(response)
-  if (status === 409 && error.code === 'STEP_REFUSED') {
-    const { reason, message, details } = error
-    return new HoldfastError('STEP_REFUSED', {
-      reason: typeof reason === 'string' ? reason : 'refused',
-      message: `${subject}: ${message}`,
-      ...(typeof details === 'object' && details !== null ? { details: details as RefusalDetails } : {}),
-    })
-  }
+  if (status === 409 && error.code === 'STEP_REFUSED') return refusalFrom(subject, error)
   if (status === 410 && isOutOfOrderCode(error.code))
     return new HoldfastError(error.code, { subject: subject })
   if (status === 412 && error.code === 'STALE_EPOCH') {

@@ -1,18 +1,17 @@
 import * as v from 'valibot'
 import { HoldfastError } from '../../../core/errors/errors.ts'
-import { isName } from '../../../core/validation/arguments.ts'
 import { encodeJson, parseJsonOr } from '../../../core/validation/json.ts'
 import { type EntriesOf, resolveOptions, storedName } from '../../../core/validation/option-schemas.ts'
 import type { ThriftClientTls } from '../../../primitives/thrift/client-connection.ts'
 import { type Exceptions, holdfastStep } from '../../../primitives/thrift/idl.ts'
 import { pem, token } from '../../../primitives/thrift/secret-options.ts'
 import { remoteCallEntries } from '../call-options.ts'
-import { isOutOfOrderCode, type RefusalDetails } from '../errors.ts'
+import { isOutOfOrderCode } from '../errors.ts'
 import type { CallStepOptions } from '../http/call-step.ts'
 import { invalidCall } from '../http/wire.ts'
 import type { StepOutcome } from '../participant.ts'
 import { describeStepCall } from '../step.ts'
-import { decodeAnswer, type StepAnswer } from '../step-answer.ts'
+import { decodeAnswer, refusalFrom, type StepAnswer } from '../step-answer.ts'
 import { thriftFailure } from '../unanswered.ts'
 import { sendThriftCall } from './send.ts'
 import { type ParsedThriftTarget, parseThriftTarget } from './target.ts'
@@ -81,14 +80,8 @@ export async function sendThriftStep(
 
 function errorOf(subject: string, { label }: ParsedThriftTarget, epoch: bigint, reply: Exceptions): Error {
   const { refused, stale, conflict, invalid } = reply
-  if (refused) {
-    const reason = isName('', refused.reason) === true ? refused.reason : 'refused'
-    return new HoldfastError('STEP_REFUSED', {
-      reason,
-      message: `${subject}: ${refused.message ?? reason}`,
-      ...detailsOf(refused.detailsJson),
-    })
-  }
+  if (refused)
+    return refusalFrom(subject, { ...refused, details: parseJsonOr(refused.detailsJson ?? '', null) })
   if (stale)
     return new HoldfastError('STALE_EPOCH', {
       subject: subject,
@@ -98,16 +91,4 @@ function errorOf(subject: string, { label }: ParsedThriftTarget, epoch: bigint, 
   if (isOutOfOrderCode(conflict?.code)) return new HoldfastError(conflict.code, { subject: subject })
   if (invalid) return invalidCall(`${subject}: ${invalid.message}`)
   return thriftFailure(subject, label, reply)
-}
-
-/** Parses the details of a refusal. Ignores malformed details, so that the refusal still reaches the saga. */
-function detailsOf(json = 'null'): { details?: RefusalDetails } {
-  try {
-    const details: unknown = JSON.parse(json)
-    return typeof details === 'object' && details !== null && !Array.isArray(details)
-      ? { details: details as RefusalDetails }
-      : {}
-  } catch {
-    return {}
-  }
 }
