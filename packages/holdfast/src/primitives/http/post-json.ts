@@ -59,6 +59,8 @@ export class NoAnswerError extends Error {
   readonly isUnavailable: boolean
   /** True if the server has certainly not received the request. */
   readonly isUnsent: boolean
+  /** True if the server has closed the connection. It may have done so while the connection was idle. */
+  readonly isClosed: boolean
 
   constructor({ shown }: HttpAddress, cause: unknown) {
     // `fetch` puts the network error in `cause`. If the host has several addresses, that error is an
@@ -68,6 +70,7 @@ export class NoAnswerError extends Error {
     this.isUnavailable = NOT_CONNECTED.has(reason.code)
     // These error codes can also occur after the request was sent, while reading or writing the socket.
     this.isUnsent = this.isUnavailable && reason.syscall !== 'read' && reason.syscall !== 'write'
+    this.isClosed = CLOSED.has(reason.code)
   }
 }
 
@@ -82,6 +85,8 @@ const NOT_CONNECTED: ReadonlySet<unknown> = new Set([
   'ENETUNREACH',
   'UND_ERR_CONNECT_TIMEOUT',
 ])
+
+const CLOSED: ReadonlySet<unknown> = new Set(['ECONNRESET', 'EPIPE', 'UND_ERR_SOCKET'])
 
 /** A later header replaces an earlier header of the same name, in any spelling. */
 function mergeHeaders(...groups: Readonly<Record<string, string>>[]): Record<string, string> {

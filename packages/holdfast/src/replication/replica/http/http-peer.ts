@@ -2,7 +2,7 @@ import * as v from 'valibot'
 import { parseHttpAddress } from '../../../core/text/secrets.ts'
 import { isObject, isUrl } from '../../../core/validation/arguments.ts'
 import { durationMs, functionOf, resolveOptions, valueThat } from '../../../core/validation/option-schemas.ts'
-import { postJson } from '../../../primitives/http/post-json.ts'
+import { type NoAnswerError, postJson } from '../../../primitives/http/post-json.ts'
 import { PEER_MESSAGE_BYTES_MAX, type PeerLink } from '../peer-link.ts'
 
 const HttpPeerOptions = v.object({
@@ -20,7 +20,7 @@ export type HttpPeerOptions = v.InferInput<typeof HttpPeerOptions>
 
 /**
  * Creates a link that sends each request to the peer as an HTTP POST. It follows no redirect, and reads at most
- * 64 MiB of an answer.
+ * 64 MiB of an answer. If the peer closes the connection, it sends the request once more.
  * @throws CONFIG_INVALID
  * @example
  * ```ts
@@ -33,11 +33,12 @@ export function httpPeer(options: HttpPeerOptions): PeerLink {
   return {
     async ask(question, { signal }) {
       const body = JSON.stringify(question)
-      const { status, text } = await postJson(address, {
-        ...request,
-        body,
-        maxAnswerBytes: PEER_MESSAGE_BYTES_MAX,
-        signal,
+      const post = () =>
+        postJson(address, { ...request, body, maxAnswerBytes: PEER_MESSAGE_BYTES_MAX, signal })
+      // A server may close an idle connection just as it is reused. Every request is safe to repeat (RFC 9112, 9.3.1).
+      const { status, text } = await post().catch((error: NoAnswerError) => {
+        if (!error.isClosed) throw error
+        return post()
       })
       if (status < 200 || status > 299)
         throw new Error(`the peer returned HTTP ${status}: ${text.slice(0, 300)}`)
