@@ -1,7 +1,7 @@
 import { parseArgs } from 'node:util'
 import type { Bench } from './lib/bench.ts'
 import { type BenchResult, printReport } from './lib/report.ts'
-import { saveResults } from './lib/results.ts'
+import { saveResult } from './lib/results.ts'
 import { startServer } from './lib/server.ts'
 
 const BENCHES: Readonly<Record<string, () => Promise<{ bench: Bench }>>> = {
@@ -25,17 +25,18 @@ const BENCHES: Readonly<Record<string, () => Promise<{ bench: Bench }>>> = {
 }
 
 /** The benchmarks of the performance page. */
-const PUBLISHED = ['messages', 'saga', 'jobs', 'locks', 'two-phase']
+const PUBLISHED = ['messages', 'saga', 'jobs', 'locks', 'two-phase', 'replicas']
 
-const USAGE = `Usage: npm run bench [-- NAME] [--json] [--rounds N] [--scale X] [--only METRIC]
+const USAGE = `Usage: npm run bench [-- NAME] [--json] [--save] [--rounds N] [--scale X] [--only METRIC]
 NAME is one of: ${Object.keys(BENCHES).join(', ')}
 Without a name, runs ${PUBLISHED.join(', ')}, saves bench/results.json and draws the plots.
+With one of these names, --save replaces only its rows in that file, and draws the plots.
 "npm run bench -- plots" only draws the plots from that file.
 Starts a temporary PostgreSQL server unless HOLDFAST_BENCH_POSTGRES_URL is set.`
 
 const { values, positionals } = readArguments()
-const isPublished = positionals.length === 0
-const names = isPublished ? PUBLISHED : positionals
+const names = positionals.length === 0 ? PUBLISHED : positionals
+const isPublished = positionals.length === 0 || values.save
 if (values.help) {
   console.log(USAGE)
   process.exit(0)
@@ -48,15 +49,15 @@ if (!(Number.isInteger(rounds) && rounds > 0))
   exitWithUsage(`--rounds must be a positive integer, got ${values.rounds}`)
 if (!(scale > 0 && Number.isFinite(scale)))
   exitWithUsage(`--scale must be a positive number, got ${values.scale}`)
+if (values.save && (values.only !== undefined || !names.every((name) => PUBLISHED.includes(name))))
+  exitWithUsage('--save needs a whole benchmark of the performance page')
 
-const results: BenchResult[] = []
 for (const name of names) {
   const result = await run(name)
   if (values.json) console.log(JSON.stringify(result))
   else printReport(result)
   if (result.rows.some((row) => row.lost > 0)) process.exitCode = 1
-  results.push(result)
-  if (isPublished) saveResults(results, { rounds, scale })
+  if (isPublished) saveResult(result, { rounds, scale })
 }
 if (isPublished) await import('./plots.mjs')
 process.exit()
@@ -78,6 +79,7 @@ function readArguments() {
       allowPositionals: true,
       options: {
         json: { type: 'boolean', default: false },
+        save: { type: 'boolean', default: false },
         rounds: { type: 'string', default: '3' },
         scale: { type: 'string', default: '1' },
         only: { type: 'string' },

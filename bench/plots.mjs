@@ -16,6 +16,12 @@ const PLOTS = {
   'sagas-empty': ['saga', '3 trivial steps, 64 at a time', 'Sagas of 3 empty steps, 64 at a time'],
   'sagas-single': ['saga', '3 trivial steps, 1 at a time', 'Sagas of 3 empty steps, 1 at a time'],
   'sagas-rows': ['saga', '3 row steps, 64 at a time', 'Sagas of 3 writing steps, 64 at a time'],
+  'jobs-fleet-4': ['jobs', 'fleet of 4, 0 ms added', '4 jobs of 2 s on 4 workers'],
+  'jobs-fleet-8': ['jobs', 'fleet of 8, 0 ms added', '8 jobs of 2 s on 8 workers'],
+  'jobs-fleet-24': ['jobs', 'fleet of 24, 0 ms added', '24 jobs of 2 s on 24 workers'],
+  'jobs-fleet-24-distant': ['jobs', 'fleet of 24, 2 ms added', '24 workers, 2 ms per round trip'],
+  'jobs-backlog': ['jobs', 'backlog, 0 ms added', 'A backlog of empty jobs'],
+  'jobs-backlog-distant': ['jobs', 'backlog, 2 ms added', 'A backlog, 2 ms per round trip'],
   'locks-redis': ['locks', 'redis, uncontended', 'Locks in Redis, 1 client'],
   'locks-redis-contended': ['locks', 'redis, 16 contenders', 'Locks in Redis, 16 contenders'],
   'locks-redis-p99': ['locks', 'redis, 16 contenders, wait p99', 'p99 wait in Redis, 16 contenders'],
@@ -24,7 +30,14 @@ const PLOTS = {
   'locks-postgres-contended': ['locks', 'postgres, 16 contenders', 'Locks in PostgreSQL, 16 contenders'],
   'two-phase-single': ['two-phase', 'two-phase, 1 at a time', 'Two-phase commits, 1 at a time'],
   'two-phase-many': ['two-phase', 'two-phase, 16 at a time', 'Two-phase commits, 16 at a time'],
+  'replicas-first-time': ['replicas', 'first sync: time', 'First sync of 100,000 records'],
+  'replicas-first-memory': ['replicas', 'first sync: memory', 'Memory of a first sync'],
+  'replicas-changes-time': ['replicas', '100 changes: time', 'A pull of 100 changes'],
+  'replicas-idle-time': ['replicas', 'idle: time', 'A pull without changes'],
 }
+
+/** For each unit that is not a rate: its name. Less of it is better. */
+const COSTS = { ms: 'milliseconds', pages: 'pages per event', MiB: 'MiB' }
 
 const LABELS = {
   holdfast: 'Holdfast',
@@ -34,7 +47,11 @@ const LABELS = {
   'holdfast (Prisma)': 'Holdfast + Prisma',
   'holdfast, log in a participant': 'Holdfast',
   'holdfast, log apart': 'Holdfast, log apart',
+  'holdfast (limit)': 'Holdfast, limit',
+  'holdfast (limit per key)': 'Holdfast, per key',
   'graphile-worker': 'Graphile Worker',
+  'graphile-worker (limit per key)': 'Graphile, per key',
+  'PouchDB, batches of 2,000': 'PouchDB, batches',
   'pg-boss (notify)': 'pg-boss',
   'pg-boss (ordered)': 'pg-boss, ordered',
   dbos: 'DBOS',
@@ -51,18 +68,22 @@ const [WIDTH, MARGIN, BAR_LEFT, BAR_WIDTH, TOP, ROW] = [336, 14, 138, 135, 56, 2
 
 mkdirSync(new URL('../docs/images/bench', import.meta.url), { recursive: true })
 for (const [file, [bench, metric, title, better]] of Object.entries(PLOTS)) {
+  if (!rows.some((row) => row.bench === bench)) {
+    console.error(`${file}.svg is not drawn; run "npm run bench -- ${bench} --save"`)
+    continue
+  }
   const bars = rows.filter((row) => row.bench === bench && row.metric === metric)
   if (bars.length === 0) throw new Error(`results.json has no "${metric}" of the benchmark ${bench}`)
   writeFileSync(new URL(`../docs/images/bench/${file}.svg`, import.meta.url), draw(title, bars, better))
 }
 
-function draw(title, bars, better = bars[0].unit === 'ms' ? 'lower' : 'higher') {
+function draw(title, bars, better = bars[0].unit in COSTS ? 'lower' : 'higher') {
   const most = Math.max(...bars.flatMap(({ runs }) => runs))
   const xOf = (value) => Math.round(BAR_LEFT + (value / most) * BAR_WIDTH)
   const sorted = bars.toSorted((a, b) => (better === 'higher' ? b.median - a.median : a.median - b.median))
   const shapes = sorted.flatMap(({ system, median, runs }, index) => {
     const y = TOP + index * ROW
-    const color = system.startsWith('holdfast') ? '#14a394' : '#afb8c1'
+    const color = /^holdfast/i.test(system) ? '#14a394' : '#afb8c1'
     const shown = median >= 10 ? Math.round(median).toLocaleString('en') : median.toFixed(1)
     const end = xOf(Math.max(...runs))
     return [
@@ -73,7 +94,7 @@ function draw(title, bars, better = bars[0].unit === 'ms' ? 'lower' : 'higher') 
     ]
   })
   const height = TOP + bars.length * ROW + 6
-  const unit = { ms: 'milliseconds', pages: 'pages per event' }[bars[0].unit] ?? 'per second'
+  const unit = COSTS[bars[0].unit] ?? 'per second'
   return `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${height}" width="${WIDTH}" height="${height}" font-family="Helvetica, Arial, sans-serif" font-size="13" fill="#1f2328">
 <title>${title}</title>
 <rect x=".5" y=".5" width="${WIDTH - 1}" height="${height - 1}" rx="8" fill="#fff" stroke="#d1d9e0"/>
