@@ -51,8 +51,8 @@ it.each(storeKinds)('runs each recipe on %s', async (kind) => {
   for (const id of ['yes', 'no']) await decide(id, id === 'yes')
   expect(await calls()).toEqual(['/refunds "yes"'])
 
-  for (const version of [1, 2, 3]) await index.start(hf, { id: 'home', version })
-  expect(await calls()).toEqual(['/index {"id":"home","version":3}'])
+  for (const version of [1, 2, 3]) await index.start(hf, { tenant: 't', id: 'home', version })
+  expect(await calls()).toEqual(['/index {"tenant":"t","id":"home","version":3}'])
 
   await fresh.query('create table invoices (id text primary key)')
   await fresh.query("create table orders as select 'old' as id, true as is_paid union select 'new', true")

@@ -108,7 +108,7 @@ function* sagaEnd(record: OrderRecord, { ledger }: Outcome): Generator<Finding> 
       throws ||
       hasFailedCall ||
       had(record, 'sagas.compensate') ||
-      (record.order.timeoutMs !== undefined && /timeoutMs/.test(why)),
+      (record.order.timeoutMs !== undefined && /its time limit/.test(why)),
     cancelled: had(record, 'sagas.cancel', 'sagas.compensate', 'sagas.abandon'),
     stuck:
       (hasFailedCall && nodes.some(({ kind }) => kind === 'pivot')) ||

@@ -11,7 +11,9 @@ export async function serveCustomers(production: Production, event: number, dice
   for (const order of [0, 1, 2].map((i) => makeOrder(`order-${event}-${i}`, dice))) {
     await placeOrder(production, order)
     await sleep(100)
-    if (dice.chance(0.15)) await cancelOrder(production, order)
+    // The latest order is usually in flight. An older one may have ended, or passed its pivot.
+    const older = dice.pick([...production.ledger.orders.values()].filter((record) => record.acceptedAtMs))
+    if (dice.chance(0.25)) await cancelOrder(production, dice.chance(0.5) ? order : older.order)
   }
 }
 
@@ -24,7 +26,7 @@ async function cancelOrder({ ledger, shop }: Production, { id, saga }: Order): P
     ledger.situations.add(isAccepted ? 'a cancellation is accepted' : 'a cancellation is refused')
     if (isAccepted) record.actions.push({ action: 'sagas.cancel', atMs })
   } catch (error) {
-    // An operator has just purged the saga.
+    // The saga has expired, or an operator has purged it.
     if ((error as { code?: string }).code !== 'SAGA_NOT_FOUND') throw error
   }
 }

@@ -18,7 +18,7 @@ export async function observeSagas({ admin, ledger, application }: Production): 
     const saga = sagas.get(record.order.id) ?? (await admin.saga(record.order.id))
     const { state, activeAtMs } = record.seen
     if (saga !== null) {
-      if (saga.why.includes('timeoutMs')) ledger.situations.add('a saga times out')
+      if (saga.why.includes('its time limit')) ledger.situations.add('a saga times out')
       record.seen = {
         state: saga.state,
         why: saga.why,

@@ -5,6 +5,7 @@ export { type DatabaseBrokerOptions, databaseBroker } from './api/database-broke
 export type { ClientRecord } from './api/handle-record.ts'
 export type { Holdfast, HoldfastOptions, TxOf } from './api/holdfast.ts'
 export type { WorkDefinition } from './api/internals.ts'
+export type { JobContext, JobDefinition, JobOptions, JobStartOptions } from './api/job.ts'
 export type { OnceRequest } from './api/once.ts'
 export { holdfast } from './api/open-url.ts'
 export type { CronOptions, SagaDefinition, SagaOptions } from './api/saga.ts'
@@ -49,5 +50,5 @@ export type {
   StartOptions,
   StepOptions,
 } from './workflows/saga/definition.ts'
-export type { SagaHandle } from './workflows/saga/handle.ts'
+export type { SagaHandle, StartedHandle } from './workflows/saga/handle.ts'
 export type { SagaState } from './workflows/saga/journal/rows.ts'

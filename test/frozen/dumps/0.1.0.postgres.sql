@@ -214,13 +214,19 @@ begin
   if written = 0 then raise 'another attempt has finished the step' using errcode = '55H02'; end if;
   return 1;
 end $$;
-CREATE FUNCTION holdfast.holdfast_start(name text, input jsonb DEFAULT NULL::jsonb, id text DEFAULT NULL::text, delay_ms bigint DEFAULT NULL::bigint, priority integer DEFAULT NULL::integer, timeout_ms bigint DEFAULT NULL::bigint) RETURNS text
+CREATE FUNCTION holdfast.holdfast_start(name text, input jsonb DEFAULT NULL::jsonb, id text DEFAULT NULL::text, delay_ms bigint DEFAULT NULL::bigint, priority integer DEFAULT NULL::integer, timeout_ms bigint DEFAULT NULL::bigint, due_at timestamp with time zone DEFAULT NULL::timestamp with time zone) RETURNS text
     LANGUAGE plpgsql
     AS $$
-declare random_id text := gen_random_uuid();
+declare
+  random_id text := gen_random_uuid();
+  now_ms bigint := (date_part('epoch', clock_timestamp()) * 1000)::bigint;
 begin
-  insert into "holdfast"."holdfast_saga_request" (request_id, name, id, input, priority, delay_ms, timeout_ms)
-    values (random_id, name, id, input::text, priority, delay_ms, timeout_ms);
+  if due_at is not null and delay_ms is not null then
+    raise 'pass either delay_ms or due_at' using errcode = 'invalid_parameter_value';
+  end if;
+  delay_ms := coalesce(delay_ms, ceil(date_part('epoch', due_at) * 1000)::bigint - now_ms);
+  insert into "holdfast"."holdfast_saga_request" (request_id, requested_at_ms, name, id, input, priority, delay_ms, timeout_ms)
+    values (random_id, now_ms, name, id, input::text, priority, delay_ms, timeout_ms);
   return coalesce(id, random_id);
 end $$;
 SET default_tablespace = '';
@@ -511,17 +517,20 @@ CREATE TABLE holdfast.holdfast_saga (
     priority integer DEFAULT 0 NOT NULL,
     id text NOT NULL,
     name text NOT NULL,
+    kind text,
     parent_id text,
     saga_key text,
     flow_key text,
     debounce_key text,
-    former_debounce_key text,
+    unique_key text,
+    former_key text,
     input_hash text,
     input text,
     context text,
     is_erased smallint DEFAULT 0 NOT NULL,
     events smallint DEFAULT 0 NOT NULL,
     begun smallint DEFAULT 0 NOT NULL,
+    is_burst_closed smallint DEFAULT 0 NOT NULL,
     crashes integer DEFAULT 0 NOT NULL,
     cancel smallint DEFAULT 0 NOT NULL,
     interruptions integer DEFAULT 0 NOT NULL,
@@ -681,222 +690,222 @@ INSERT INTO holdfast.holdfast_consumer VALUES
 	('tickets', 'kitchen', 'kitchen', 0, NULL, NULL),
 	('replies', 'sagas', 'sagas', 0, NULL, NULL);
 INSERT INTO holdfast.holdfast_dead_letter VALUES
-	('1043463d-e7be-4754-acd4-2a844bd15608', 'inbox/billing', 7, 1, 0, NULL, 0, 1798501574264, 1798501573684, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+	('74075cce-52b4-4d95-98c3-dcd7afc6bfbc', 'inbox/billing', 7, 1, 0, NULL, 0, 1798502798882, 1798502793886, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 INSERT INTO holdfast.holdfast_fence VALUES
-	('import', 1798501574407000, 'host:25184:8:68c16fe8-ec04/1');
+	('import', 1798502800458000, 'host:11014:8:9943e10b-ef3e/1');
 INSERT INTO holdfast.holdfast_heartbeat VALUES
-	('6de701a9-8c90-407f-a603-6680e9949dc3', 1, 1798501582997, 10000),
-	('2df12be3-ebc7-40b1-9440-a591266fa818', 2, 1798501583837, 10000),
-	('85bd50b5-44ea-49cd-abee-6fc5ed6185f3', 1, 1798501584465, 10000);
+	('55f9f86c-1c9f-4d80-b677-5735c66b0a5c', 3, 1798502801778, 10000),
+	('142eb41f-1dbd-43ce-b582-bf5d409b7c4a', 6, 1798502810270, 10000),
+	('9511f6ae-c56e-4a17-9030-67bfb1727a2f', 4, 1798502810752, 10000);
 INSERT INTO holdfast.holdfast_history VALUES
-	(1426, 29975026, 0, 0, 0);
+	(6, 29975046, 0, 0, 0);
 INSERT INTO holdfast.holdfast_id_counter VALUES
 	('ids', 1, 4096);
 INSERT INTO holdfast.holdfast_idempotency_record VALUES
-	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798501573665, 315360000000),
-	('inbox/kitchen', 'asking~hevgz6h2b/cook:do', 'tickets', 1, NULL, 1798501574185, 604800000),
-	('participant/messages', 'asking~hevgz6h2b', '', 0, NULL, 1798501574195, 315360000000),
-	('participant/messages', 'asking~hevgz6h2b', 'cook/do', 0, NULL, 1798501574195, 315360000000),
-	('inbox/kitchen', 'cancelled~1185aqqckg/cook:do', 'tickets', 1, NULL, 1798501574222, 604800000),
-	('participant/messages', 'cancelled~1185aqqckg', '', 0, NULL, 1798501574230, 315360000000),
-	('participant/messages', 'cancelled~1185aqqckg', 'cook/do', 0, NULL, 1798501574230, 315360000000),
-	('inbox/billing', 'handled', 'orders', 1, NULL, 1798501574248, 315360000000),
-	('inbox/billing', 'dead', 'orders', 1, NULL, 1798501574262, 315360000000);
+	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798502793466, 315360000000),
+	('inbox/kitchen', 'asking~1czps761sc/cook:do', 'tickets', 1, NULL, 1798502798749, 604800000),
+	('inbox/billing', 'handled', 'orders', 1, NULL, 1798502798753, 315360000000),
+	('participant/messages', 'asking~1czps761sc', '', 0, NULL, 1798502798766, 315360000000),
+	('participant/messages', 'asking~1czps761sc', 'cook/do', 0, NULL, 1798502798766, 315360000000),
+	('inbox/kitchen', 'cancelled~2kprz7wwl8/cook:do', 'tickets', 1, NULL, 1798502798789, 604800000),
+	('inbox/billing', 'dead', 'orders', 1, NULL, 1798502798790, 315360000000),
+	('participant/messages', 'cancelled~2kprz7wwl8', '', 0, NULL, 1798502798881, 315360000000),
+	('participant/messages', 'cancelled~2kprz7wwl8', 'cook/do', 0, NULL, 1798502798881, 315360000000);
 INSERT INTO holdfast.holdfast_inbox_parked VALUES
-	('inbox/billing', 'orders', 1, 'key parked', 1798501574012001, 2, 1798501573789, 1798571815644, '1798501573685', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
-	('inbox/billing', 'orders', 1, 'key parked', 1798501574012002, 1, 1798501573789, 1798501574280, '1798501573688', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
+	('inbox/billing', 'orders', 1, 'key parked', 1798502797044001, 2, 1798502795024, 1798549333138, '1798502793926', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
+	('inbox/billing', 'orders', 1, 'key parked', 1798502797044002, 1, 1798502795024, 1798502798953, '1798502793936', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
 INSERT INTO holdfast.holdfast_inbox_session VALUES
-	('inbox/kitchen/tickets', 7, 'host:25184:12:68c16fe8-ec04'),
-	('inbox/kitchen/tickets', 0, 'host:25184:12:68c16fe8-ec04'),
-	('inbox/kitchen/tickets', 5, 'host:25184:12:68c16fe8-ec04'),
-	('inbox/kitchen/tickets', 6, 'host:25184:12:68c16fe8-ec04'),
-	('inbox/kitchen/tickets', 3, 'host:25184:12:68c16fe8-ec04'),
-	('inbox/kitchen/tickets', 2, 'host:25184:12:68c16fe8-ec04'),
-	('inbox/kitchen/tickets', 4, 'host:25184:12:68c16fe8-ec04'),
-	('inbox/kitchen/tickets', 1, 'host:25184:12:68c16fe8-ec04'),
-	('inbox/sagas/replies', 0, 'host:25184:13:68c16fe8-ec04'),
-	('inbox/sagas/replies', 1, 'host:25184:13:68c16fe8-ec04'),
-	('inbox/sagas/replies', 5, 'host:25184:13:68c16fe8-ec04'),
-	('inbox/sagas/replies', 2, 'host:25184:13:68c16fe8-ec04'),
-	('inbox/sagas/replies', 3, 'host:25184:13:68c16fe8-ec04'),
-	('inbox/sagas/replies', 4, 'host:25184:13:68c16fe8-ec04'),
-	('inbox/sagas/replies', 6, 'host:25184:13:68c16fe8-ec04'),
-	('inbox/billing/orders', 0, 'host:25184:11:68c16fe8-ec04'),
-	('inbox/billing/orders', 1, 'host:25184:11:68c16fe8-ec04'),
-	('inbox/sagas/replies', 7, 'host:25184:13:68c16fe8-ec04'),
-	('inbox/billing/orders', 5, 'host:25184:11:68c16fe8-ec04'),
-	('inbox/billing/orders', 3, 'host:25184:11:68c16fe8-ec04'),
-	('inbox/billing/orders', 2, 'host:25184:11:68c16fe8-ec04'),
-	('inbox/billing/orders', 4, 'host:25184:11:68c16fe8-ec04'),
-	('inbox/billing/orders', 6, 'host:25184:11:68c16fe8-ec04'),
-	('inbox/billing/orders', 7, 'host:25184:11:68c16fe8-ec04');
+	('inbox/billing/orders', 2, 'host:11014:11:9943e10b-ef3e'),
+	('inbox/billing/orders', 0, 'host:11014:11:9943e10b-ef3e'),
+	('inbox/billing/orders', 4, 'host:11014:11:9943e10b-ef3e'),
+	('inbox/billing/orders', 1, 'host:11014:11:9943e10b-ef3e'),
+	('inbox/billing/orders', 5, 'host:11014:11:9943e10b-ef3e'),
+	('inbox/billing/orders', 7, 'host:11014:11:9943e10b-ef3e'),
+	('inbox/billing/orders', 3, 'host:11014:11:9943e10b-ef3e'),
+	('inbox/billing/orders', 6, 'host:11014:11:9943e10b-ef3e'),
+	('inbox/kitchen/tickets', 1, 'host:11014:12:9943e10b-ef3e'),
+	('inbox/kitchen/tickets', 0, 'host:11014:12:9943e10b-ef3e'),
+	('inbox/kitchen/tickets', 3, 'host:11014:12:9943e10b-ef3e'),
+	('inbox/kitchen/tickets', 4, 'host:11014:12:9943e10b-ef3e'),
+	('inbox/kitchen/tickets', 5, 'host:11014:12:9943e10b-ef3e'),
+	('inbox/kitchen/tickets', 2, 'host:11014:12:9943e10b-ef3e'),
+	('inbox/kitchen/tickets', 7, 'host:11014:12:9943e10b-ef3e'),
+	('inbox/kitchen/tickets', 6, 'host:11014:12:9943e10b-ef3e'),
+	('inbox/sagas/replies', 2, 'host:11014:13:9943e10b-ef3e'),
+	('inbox/sagas/replies', 3, 'host:11014:13:9943e10b-ef3e'),
+	('inbox/sagas/replies', 6, 'host:11014:13:9943e10b-ef3e'),
+	('inbox/sagas/replies', 0, 'host:11014:13:9943e10b-ef3e'),
+	('inbox/sagas/replies', 1, 'host:11014:13:9943e10b-ef3e'),
+	('inbox/sagas/replies', 7, 'host:11014:13:9943e10b-ef3e'),
+	('inbox/sagas/replies', 5, 'host:11014:13:9943e10b-ef3e'),
+	('inbox/sagas/replies', 4, 'host:11014:13:9943e10b-ef3e');
 INSERT INTO holdfast.holdfast_lease VALUES
-	('drained', 'inbox/mail/orders', 'drain', 1, 1798501573621, 600000, NULL),
-	('drained', 'outbox/default', 'drain', 1, 1798501573621, 600000, NULL),
-	('inbox/sagas/replies', '0', 'host:25184:13:68c16fe8-ec04', 2, 1798501584488, 10000, NULL),
-	('inbox/mail/orders', '3', 'host:25184:2:68c16fe8-ec04', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '0', 'host:25184:2:68c16fe8-ec04', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '2', 'host:25184:2:68c16fe8-ec04', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '6', 'host:25184:2:68c16fe8-ec04', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '4', 'host:25184:2:68c16fe8-ec04', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '1', 'host:25184:2:68c16fe8-ec04', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '5', 'host:25184:2:68c16fe8-ec04', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '7', 'host:25184:2:68c16fe8-ec04', 1, 0, 10000, NULL),
-	('inbox/sagas/replies', '1', 'host:25184:13:68c16fe8-ec04', 2, 1798501584488, 10000, NULL),
-	('outbox/default/members', 'host:25184:10:68c16fe8-ec04', 'host:25184:10:68c16fe8-ec04', 1, 1798501584473, 10000, NULL),
-	('outbox/default', 'mover', 'host:25184:10:68c16fe8-ec04', 1, 1798501584486, 10000, NULL),
-	('inbox/kitchen/tickets', '0', 'host:25184:12:68c16fe8-ec04', 2, 1798501584487, 10000, NULL),
-	('inbox/kitchen/tickets', '1', 'host:25184:12:68c16fe8-ec04', 2, 1798501584487, 10000, NULL),
-	('inbox/kitchen/tickets', '2', 'host:25184:12:68c16fe8-ec04', 2, 1798501584487, 10000, NULL),
-	('inbox/kitchen/tickets', '3', 'host:25184:12:68c16fe8-ec04', 2, 1798501584487, 10000, NULL),
-	('inbox/kitchen/tickets', '4', 'host:25184:12:68c16fe8-ec04', 2, 1798501584487, 10000, NULL),
-	('inbox/kitchen/tickets', '5', 'host:25184:12:68c16fe8-ec04', 2, 1798501584487, 10000, NULL),
-	('inbox/kitchen/tickets', '6', 'host:25184:12:68c16fe8-ec04', 2, 1798501584487, 10000, NULL),
-	('inbox/kitchen/tickets', '7', 'host:25184:12:68c16fe8-ec04', 2, 1798501584487, 10000, NULL),
-	('inbox/billing/orders', '0', 'host:25184:11:68c16fe8-ec04', 2, 1798501584487, 10000, NULL),
-	('inbox/billing/orders', '1', 'host:25184:11:68c16fe8-ec04', 2, 1798501584487, 10000, NULL),
-	('inbox/billing/orders', '2', 'host:25184:11:68c16fe8-ec04', 2, 1798501584488, 10000, NULL),
-	('inbox/billing/orders', '3', 'host:25184:11:68c16fe8-ec04', 2, 1798501584488, 10000, NULL),
-	('inbox/billing/orders', '4', 'host:25184:11:68c16fe8-ec04', 2, 1798501584488, 10000, NULL),
-	('inbox/billing/orders', '5', 'host:25184:11:68c16fe8-ec04', 2, 1798501584488, 10000, NULL),
-	('inbox/billing/orders', '6', 'host:25184:11:68c16fe8-ec04', 2, 1798501584488, 10000, NULL),
-	('inbox/billing/orders', '7', 'host:25184:11:68c16fe8-ec04', 2, 1798501584488, 10000, NULL),
-	('inbox/sagas/replies', '2', 'host:25184:13:68c16fe8-ec04', 2, 1798501584488, 10000, NULL),
-	('inbox/sagas/replies', '3', 'host:25184:13:68c16fe8-ec04', 2, 1798501584488, 10000, NULL),
-	('inbox/sagas/replies', '4', 'host:25184:13:68c16fe8-ec04', 2, 1798501584488, 10000, NULL),
-	('inbox/sagas/replies', '5', 'host:25184:13:68c16fe8-ec04', 2, 1798501584488, 10000, NULL),
-	('inbox/sagas/replies', '6', 'host:25184:13:68c16fe8-ec04', 2, 1798501584488, 10000, NULL),
-	('inbox/sagas/replies', '7', 'host:25184:13:68c16fe8-ec04', 2, 1798501584488, 10000, NULL),
-	('drained', 'inbox/billing/orders', 'drain', 1, 1798501574313, 600000, NULL),
-	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798501574313, 600000, NULL),
-	('drained', 'inbox/sagas/replies', 'drain', 1, 1798501574313, 600000, NULL),
-	('drained', 'saga/checkout', 'drain', 1, 1798501574313, 600000, NULL),
-	('drained', 'saga/child', 'drain', 1, 1798501574313, 600000, NULL),
-	('drained', 'saga/index', 'drain', 1, 1798501574313, 600000, NULL),
-	('drained', 'saga/report', 'drain', 1, 1798501574313, 600000, NULL),
-	('drained', 'schedule/report', 'drain', 1, 1798501574313, 600000, NULL),
-	('saga-runners/members', 'host:25184:9:68c16fe8-ec04', 'host:25184:9:68c16fe8-ec04', 1, 1798501584472, 10000, NULL),
-	('inbox/kitchen/tickets/members', 'host:25184:12:68c16fe8-ec04', 'host:25184:12:68c16fe8-ec04', 1, 1798501584477, 10000, NULL),
-	('inbox/sagas/replies/members', 'host:25184:13:68c16fe8-ec04', 'host:25184:13:68c16fe8-ec04', 1, 1798501584477, 10000, NULL),
-	('inbox/billing/orders/members', 'host:25184:11:68c16fe8-ec04', 'host:25184:11:68c16fe8-ec04', 1, 1798501584477, 10000, NULL);
+	('inbox/kitchen/tickets', '0', 'host:11014:12:9943e10b-ef3e', 2, 1798502810779, 10000, NULL),
+	('drained', 'inbox/mail/orders', 'drain', 1, 1798502791934, 600000, NULL),
+	('drained', 'outbox/default', 'drain', 1, 1798502791934, 600000, NULL),
+	('outbox/default/members', 'host:11014:10:9943e10b-ef3e', 'host:11014:10:9943e10b-ef3e', 1, 1798502810751, 10000, NULL),
+	('inbox/mail/orders', '0', 'host:11014:2:9943e10b-ef3e', 1, 0, 10000, '55f9f86c-1c9f-4d80-b677-5735c66b0a5c'),
+	('inbox/mail/orders', '1', 'host:11014:2:9943e10b-ef3e', 1, 0, 10000, '55f9f86c-1c9f-4d80-b677-5735c66b0a5c'),
+	('inbox/mail/orders', '2', 'host:11014:2:9943e10b-ef3e', 1, 0, 10000, '55f9f86c-1c9f-4d80-b677-5735c66b0a5c'),
+	('inbox/mail/orders', '3', 'host:11014:2:9943e10b-ef3e', 1, 0, 10000, '55f9f86c-1c9f-4d80-b677-5735c66b0a5c'),
+	('inbox/mail/orders', '6', 'host:11014:2:9943e10b-ef3e', 1, 0, 10000, '55f9f86c-1c9f-4d80-b677-5735c66b0a5c'),
+	('inbox/mail/orders', '4', 'host:11014:2:9943e10b-ef3e', 1, 0, 10000, '55f9f86c-1c9f-4d80-b677-5735c66b0a5c'),
+	('inbox/mail/orders', '5', 'host:11014:2:9943e10b-ef3e', 1, 0, 10000, '55f9f86c-1c9f-4d80-b677-5735c66b0a5c'),
+	('inbox/mail/orders', '7', 'host:11014:2:9943e10b-ef3e', 1, 0, 10000, '55f9f86c-1c9f-4d80-b677-5735c66b0a5c'),
+	('inbox/kitchen/tickets', '1', 'host:11014:12:9943e10b-ef3e', 2, 1798502810779, 10000, NULL),
+	('inbox/kitchen/tickets', '2', 'host:11014:12:9943e10b-ef3e', 2, 1798502810779, 10000, NULL),
+	('inbox/kitchen/tickets/members', 'host:11014:12:9943e10b-ef3e', 'host:11014:12:9943e10b-ef3e', 1, 1798502810767, 10000, NULL),
+	('inbox/billing/orders', '0', 'host:11014:11:9943e10b-ef3e', 2, 1798502810771, 10000, NULL),
+	('inbox/billing/orders', '1', 'host:11014:11:9943e10b-ef3e', 2, 1798502810771, 10000, NULL),
+	('inbox/billing/orders', '2', 'host:11014:11:9943e10b-ef3e', 2, 1798502810771, 10000, NULL),
+	('inbox/billing/orders', '3', 'host:11014:11:9943e10b-ef3e', 2, 1798502810771, 10000, NULL),
+	('inbox/billing/orders', '4', 'host:11014:11:9943e10b-ef3e', 2, 1798502810771, 10000, NULL),
+	('inbox/kitchen/tickets', '3', 'host:11014:12:9943e10b-ef3e', 2, 1798502810779, 10000, NULL),
+	('inbox/billing/orders', '5', 'host:11014:11:9943e10b-ef3e', 2, 1798502810771, 10000, NULL),
+	('inbox/kitchen/tickets', '4', 'host:11014:12:9943e10b-ef3e', 2, 1798502810779, 10000, NULL),
+	('inbox/billing/orders', '6', 'host:11014:11:9943e10b-ef3e', 2, 1798502810771, 10000, NULL),
+	('inbox/billing/orders', '7', 'host:11014:11:9943e10b-ef3e', 2, 1798502810771, 10000, NULL),
+	('inbox/kitchen/tickets', '5', 'host:11014:12:9943e10b-ef3e', 2, 1798502810779, 10000, NULL),
+	('inbox/kitchen/tickets', '6', 'host:11014:12:9943e10b-ef3e', 2, 1798502810779, 10000, NULL),
+	('drained', 'inbox/billing/orders', 'drain', 1, 1798502799422, 600000, NULL),
+	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798502799422, 600000, NULL),
+	('drained', 'inbox/sagas/replies', 'drain', 1, 1798502799422, 600000, NULL),
+	('drained', 'saga/checkout', 'drain', 1, 1798502799422, 600000, NULL),
+	('drained', 'saga/child', 'drain', 1, 1798502799422, 600000, NULL),
+	('drained', 'saga/index', 'drain', 1, 1798502799422, 600000, NULL),
+	('drained', 'saga/report', 'drain', 1, 1798502799422, 600000, NULL),
+	('drained', 'schedule/report', 'drain', 1, 1798502799422, 600000, NULL),
+	('inbox/kitchen/tickets', '7', 'host:11014:12:9943e10b-ef3e', 2, 1798502810779, 10000, NULL),
+	('saga-runners/members', 'host:11014:9:9943e10b-ef3e', 'host:11014:9:9943e10b-ef3e', 1, 1798502810752, 10000, '9511f6ae-c56e-4a17-9030-67bfb1727a2f'),
+	('inbox/billing/orders/members', 'host:11014:11:9943e10b-ef3e', 'host:11014:11:9943e10b-ef3e', 1, 1798502810757, 10000, NULL),
+	('inbox/sagas/replies', '0', 'host:11014:13:9943e10b-ef3e', 2, 1798502810853, 10000, NULL),
+	('inbox/sagas/replies', '1', 'host:11014:13:9943e10b-ef3e', 2, 1798502810853, 10000, NULL),
+	('inbox/sagas/replies', '2', 'host:11014:13:9943e10b-ef3e', 2, 1798502810853, 10000, NULL),
+	('inbox/sagas/replies', '3', 'host:11014:13:9943e10b-ef3e', 2, 1798502810853, 10000, NULL),
+	('inbox/sagas/replies', '4', 'host:11014:13:9943e10b-ef3e', 2, 1798502810853, 10000, NULL),
+	('inbox/sagas/replies', '5', 'host:11014:13:9943e10b-ef3e', 2, 1798502810853, 10000, NULL),
+	('inbox/sagas/replies', '6', 'host:11014:13:9943e10b-ef3e', 2, 1798502810853, 10000, NULL),
+	('inbox/sagas/replies', '7', 'host:11014:13:9943e10b-ef3e', 2, 1798502810853, 10000, NULL),
+	('outbox/default', 'mover', 'host:11014:10:9943e10b-ef3e', 1, 1798502810778, 10000, NULL),
+	('inbox/sagas/replies/members', 'host:11014:13:9943e10b-ef3e', 'host:11014:13:9943e10b-ef3e', 1, 1798502810786, 10000, NULL);
 INSERT INTO holdfast.holdfast_lock VALUES
-	('import', 1798501574407000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:25184:8:68c16fe8-ec04/1", "leftMs": 5000}]', 1798501574407);
+	('import', 1798502800458000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:11014:8:9943e10b-ef3e/1", "leftMs": 5000}]', 1798502800458);
 INSERT INTO holdfast.holdfast_outbox VALUES
-	('replica', 6, 0, 7, 1798501574614, NULL, 'bf692e2e-c9f9-4b28-a7e7-c4f89a53b834', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2bf0c27c0-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798501574592001]],"alive":[["berlin",1798501574592001,{"at":"01a2bf0c27c0-0000-berlin","value":"soup"}]]}}', NULL),
-	('default', 9, 1, 8, 1798501574618, NULL, '9cc6f84f-9470-414e-b036-aa6c345de913', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
+	('replica', 6, 0, 7, 1798502801085, NULL, '3a6fee91-39cc-4326-8ce5-25c28f3c83e8', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2bf1ede9c-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798502801051001]],"alive":[["berlin",1798502801051001,{"at":"01a2bf1ede9c-0000-berlin","value":"soup"}]]}}', NULL),
+	('default', 9, 1, 8, 1798502801095, NULL, '543e6d57-be29-4027-829c-837907ec971f', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_outbox_floor VALUES
-	('default', 2, '1798501572.62275 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
+	('default', 4, '1798502782.24259 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
 INSERT INTO holdfast.holdfast_outbox_later VALUES
-	(1, 'default', 13, 1798587973691, 1798501573691, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
+	(1, 'default', 13, 1798589193952, 1798502793952, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_queue_group VALUES
-	(56764101162315, 'orders', 'mail', 8),
-	(103155937039891, 'tickets', 'kitchen', 8),
-	(45016779456591, 'replies', 'sagas', 8),
-	(82946498251607, 'orders', 'billing', 8);
+	(50910980014875, 'orders', 'mail', 8),
+	(140728133632898, 'orders', 'billing', 8),
+	(32573426357736, 'tickets', 'kitchen', 8),
+	(4259371800644, 'replies', 'sagas', 8);
 INSERT INTO holdfast.holdfast_queue_head VALUES
 	(1, 6, NULL);
 INSERT INTO holdfast.holdfast_queue_message VALUES
-	(0, 1798501573680, 1798501573789, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
-	(1, 1798501573684, 1798501573789, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
-	(2, 1798501573685, 1798501573789, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
-	(3, 1798501573688, 1798501573789, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
-	(4, 1798501574143, 1798501574146, 11, 0, 'tickets', 'asking~hevgz6h2b/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~hevgz6h2b","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
-	(5, 1798501574186, 1798501574191, 15, 0, 'tickets', 'cancelled~1185aqqckg/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1185aqqckg","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+	(0, 1798502793786, 1798502795024, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
+	(1, 1798502793886, 1798502795024, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
+	(2, 1798502793926, 1798502795024, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
+	(3, 1798502793936, 1798502795024, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
+	(4, 1798502797936, 1798502798293, 11, 0, 'tickets', 'asking~1czps761sc/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~1czps761sc","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
+	(5, 1798502797936, 1798502798293, 15, 0, 'tickets', 'cancelled~2kprz7wwl8/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~2kprz7wwl8","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 INSERT INTO holdfast.holdfast_queue_pending VALUES
-	(56764101162315, 0, 1798501573789, 5),
-	(56764101162315, 1, 1798501573789, 7),
-	(56764101162315, 2, 1798501573789, 1),
-	(56764101162315, 3, 1798501573789, 1);
+	(50910980014875, 0, 1798502795024, 5),
+	(50910980014875, 1, 1798502795024, 7),
+	(50910980014875, 2, 1798502795024, 1),
+	(50910980014875, 3, 1798502795024, 1);
 INSERT INTO holdfast.holdfast_queue_topic VALUES
+	('orders', 0, 0),
 	('tickets', 0, 0),
-	('replies', 0, 0),
-	('orders', 0, 0);
+	('replies', 0, 0);
 INSERT INTO holdfast.holdfast_replica_member VALUES
 	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_replica_record VALUES
-	('cart', 'ada', '[["berlin",1798501574592001]]', '[["berlin",1798501574592001,{"at":"01a2bf0c27c0-0000-berlin","value":"soup"}]]', 0, 20686664205384, 45662489477066, 1798501574599, 0);
+	('cart', 'ada', '[["berlin",1798502801051001]]', '[["berlin",1798502801051001,{"at":"01a2bf1ede9c-0000-berlin","value":"soup"}]]', 0, 20686664205384, 99596458549015, 1798502801060, 0);
 INSERT INTO holdfast.holdfast_saga VALUES
-	(185132723925315, 1798501573718, NULL, NULL, NULL, 315360000000, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798587973718, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(147505690334034, 1798501573721, NULL, NULL, NULL, 2592000000, 0, 0, 'b23e2955-73cd-4fc7-8532-f8ce5200cf21', 'index', NULL, NULL, '', 'page', NULL, 'hBSe1SrjMv-5LVbU', '"last"', NULL, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798587973724, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(16844594876264, 1798501573700, NULL, NULL, NULL, 315360000000, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798587974102, 1, 'host:25184:3:68c16fe8-ec04', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(80736301633902, 1798501573702, NULL, NULL, NULL, 315360000000, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:25184:3:68c16fe8-ec04', NULL, NULL, 'running', NULL, 'saga "parent/child"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(49124473523939, 1798501573706, NULL, NULL, NULL, 315360000000, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:25184:3:68c16fe8-ec04', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(219885203079484, 1798501573703, NULL, NULL, NULL, 315360000000, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:25184:3:68c16fe8-ec04', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(206270272750597, 1798501573705, NULL, NULL, NULL, 315360000000, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:25184:3:68c16fe8-ec04', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(105019513361440, 1798501573712, NULL, NULL, NULL, 315360000000, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:25184:3:68c16fe8-ec04', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(280904771492731, 1798501574131, NULL, 80736301633902, NULL, 315360000000, 0, 0, 'parent/child', 'child', 'parent', NULL, NULL, NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798587974231, 1, 'host:25184:3:68c16fe8-ec04', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(87888640486239, 1798501573696, NULL, NULL, NULL, 315360000000, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:25184:3:68c16fe8-ec04', NULL, 1798501574224, 'completed', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(174276361279071, 1798501573716, NULL, NULL, NULL, 315360000000, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:25184:3:68c16fe8-ec04', NULL, NULL, 'stuck', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(117496542884074, 1798501573713, NULL, NULL, NULL, 315360000000, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798579965688, 2, 'host:25184:9:68c16fe8-ec04', NULL, NULL, 'running', NULL, 'retry of do "charge"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(202954683693257, 1798501573715, NULL, NULL, NULL, 315360000000, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798558556159, 2, 'host:25184:9:68c16fe8-ec04', NULL, NULL, 'compensating', NULL, 'retry of compensate "reserve"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(65916498977613, 1798501574563, NULL, NULL, NULL, 315360000000, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798501574563, 1, 'host:25184:9:68c16fe8-ec04', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(274833881597319, 1798501574602, NULL, NULL, NULL, 315360000000, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, 0, 0, 1, 0, 0, 0, NULL, NULL, NULL, 1798501574602, 1, 'host:25184:9:68c16fe8-ec04', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT);
+	(125671439904944, 1798502794385, NULL, NULL, NULL, 315360000000, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798589194385, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(263187885624091, 1798502794405, NULL, NULL, NULL, 2592000000, 0, 0, 'b234ee87-b3d3-4713-bde9-26c788ccf65c', 'index', NULL, NULL, 'page', '', 'page', NULL, NULL, 'hBSe1SrjMv-5LVbU', '"last"', NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798589194429, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(161397141135432, 1798502794122, NULL, NULL, NULL, 315360000000, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:11014:3:9943e10b-ef3e', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(219262486880346, 1798502794072, NULL, NULL, NULL, 315360000000, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798589196496, 1, 'host:11014:3:9943e10b-ef3e', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(162650268261391, 1798502794090, NULL, NULL, NULL, 315360000000, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:11014:3:9943e10b-ef3e', NULL, NULL, 'running', NULL, 'saga "parent/child"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(171210474303862, 1798502794164, NULL, NULL, NULL, 315360000000, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:11014:3:9943e10b-ef3e', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(138212145952140, 1798502794180, NULL, NULL, NULL, 315360000000, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:11014:3:9943e10b-ef3e', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(261562118320124, 1798502794190, NULL, NULL, NULL, 315360000000, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:11014:3:9943e10b-ef3e', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(241356500005896, 1798502793990, NULL, NULL, NULL, 315360000000, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:11014:3:9943e10b-ef3e', NULL, 1798502798639, 'completed', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(224242699675002, 1798502797032, NULL, 162650268261391, NULL, 315360000000, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, NULL, NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798589198841, 1, 'host:11014:3:9943e10b-ef3e', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(106193922779638, 1798502794286, NULL, NULL, NULL, 315360000000, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:11014:3:9943e10b-ef3e', NULL, NULL, 'stuck', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(87774459730105, 1798502794209, NULL, NULL, NULL, 315360000000, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798570616769, 2, 'host:11014:9:9943e10b-ef3e', NULL, NULL, 'running', NULL, 'retry of do "charge"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(234654230029378, 1798502794226, NULL, NULL, NULL, 315360000000, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798562480323, 2, 'host:11014:9:9943e10b-ef3e', NULL, NULL, 'compensating', NULL, 'retry of compensate "reserve"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(159255997881967, 1798502800985, NULL, NULL, NULL, 315360000000, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798502800985, 1, 'host:11014:9:9943e10b-ef3e', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(232811817328426, 1798502801072, NULL, NULL, NULL, 315360000000, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798502801072, 1, 'host:11014:9:9943e10b-ef3e', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT);
 INSERT INTO holdfast.holdfast_saga_call VALUES
-	(16844594876264, 1798501573997, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798501574080, NULL),
-	(80736301633902, 1798501573997, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798501574082, NULL),
-	(87888640486239, 1798501573997, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798501574078, NULL),
-	(16844594876264, 1798501574092, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798501574101, NULL),
-	(16844594876264, 1798501574102, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798587974102, 1798501574102, NULL),
-	(219885203079484, 1798501573997, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798501574097, NULL),
-	(49124473523939, 1798501573997, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798501574139, NULL),
-	(80736301633902, 1798501574096, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798501574120, NULL),
-	(80736301633902, 1798501574121, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(206270272750597, 1798501573997, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798501574130, NULL),
-	(49124473523939, 1798501574135, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798501574142, NULL),
-	(49124473523939, 1798501574144, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL),
-	(219885203079484, 1798501574116, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798501574158, NULL),
-	(87888640486239, 1798501574119, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798501574158, NULL),
-	(105019513361440, 1798501573997, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798501574161, NULL),
-	(206270272750597, 1798501574155, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798501574167, NULL),
-	(105019513361440, 1798501574182, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798501574187, NULL),
-	(117496542884074, 1798501573997, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798501574180, NULL),
-	(174276361279071, 1798501573998, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798501574229, NULL),
-	(65916498977613, 1798501574564, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798501574575, NULL),
-	(65916498977613, 1798501574577, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(280904771492731, 1798501574231, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798587974231, 1798501574231, NULL),
-	(202954683693257, 1798501574241, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798501574241, NULL),
-	(174276361279071, 1798501574237, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798501574228, NULL),
-	(202954683693257, 1798501573997, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798501574229}', 1798558556159, 1798501574194, NULL),
-	(174276361279071, 1798501574230, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798501574230, NULL),
-	(105019513361440, 1798501574187, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL),
-	(117496542884074, 1798501574185, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798501574222}', 1798579965688, NULL, NULL),
-	(87888640486239, 1798501574159, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, 1798501574239, NULL),
-	(202954683693257, 1798501574214, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798501574240, NULL);
+	(241356500005896, 1798502795891, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798502796013, NULL),
+	(219262486880346, 1798502795891, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798502795982, NULL),
+	(162650268261391, 1798502795891, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798502795996, NULL),
+	(161397141135432, 1798502795891, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798502796014, NULL),
+	(171210474303862, 1798502795891, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798502796575, NULL),
+	(219262486880346, 1798502796155, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798502796487, NULL),
+	(162650268261391, 1798502796199, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798502796487, NULL),
+	(241356500005896, 1798502796226, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798502796489, NULL),
+	(219262486880346, 1798502796496, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798589196496, 1798502796496, NULL),
+	(162650268261391, 1798502796500, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(161397141135432, 1798502796327, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798502796764, NULL),
+	(138212145952140, 1798502795891, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798502797038, NULL),
+	(261562118320124, 1798502795891, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798502797060, NULL),
+	(87774459730105, 1798502795891, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798502797061, NULL),
+	(171210474303862, 1798502797036, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798502797889, NULL),
+	(87774459730105, 1798502797830, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798502798063}', 1798570616769, NULL, NULL),
+	(138212145952140, 1798502797751, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798502798075, NULL),
+	(261562118320124, 1798502797756, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798502798075, NULL),
+	(138212145952140, 1798502798082, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL),
+	(261562118320124, 1798502798083, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL),
+	(224242699675002, 1798502798841, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798589198841, 1798502798841, NULL),
+	(106193922779638, 1798502798891, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798502798891, NULL),
+	(234654230029378, 1798502798891, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798502798891, NULL),
+	(234654230029378, 1798502795891, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798502798759}', 1798562480323, 1798502798582, NULL),
+	(159255997881967, 1798502800985, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798502801010, NULL),
+	(159255997881967, 1798502801013, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(106193922779638, 1798502795891, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798502798601, NULL),
+	(241356500005896, 1798502796500, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, 1798502798611, NULL),
+	(106193922779638, 1798502798627, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798502798890, NULL),
+	(234654230029378, 1798502798662, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798502798890, NULL);
 INSERT INTO holdfast.holdfast_saga_runner VALUES
 	('checkout', ''),
 	('child', ''),
 	('index', ''),
 	('report', ''),
-	('checkout', 'host:25184:9:68c16fe8-ec04'),
-	('child', 'host:25184:9:68c16fe8-ec04'),
-	('index', 'host:25184:9:68c16fe8-ec04'),
-	('report', 'host:25184:9:68c16fe8-ec04');
+	('checkout', 'host:11014:9:9943e10b-ef3e'),
+	('child', 'host:11014:9:9943e10b-ef3e'),
+	('index', 'host:11014:9:9943e10b-ef3e'),
+	('report', 'host:11014:9:9943e10b-ef3e');
 INSERT INTO holdfast.holdfast_saga_schedule VALUES
-	('report', 1798501573793, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:25184:9:68c16fe8-ec04","isFunction":true}]', NULL, NULL);
+	('report', 1798502795110, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:11014:9:9943e10b-ef3e","isFunction":true}]', NULL, NULL);
 INSERT INTO holdfast.holdfast_saga_signal VALUES
-	(1798501574604407, 'signalled', 206270272750597, 'checkout', 'approved', '20f87f67-f69a-4121-b10e-7d9b319ac52d', 'null', 1798501574604, NULL),
-	(1798501574612206, 'cancelled', 105019513361440, 'checkout', '/cancel', '3c88a30d-33d4-445a-8a6b-64cd869628e1', NULL, 1798501574612, NULL);
+	(1798502801074214, 'signalled', 171210474303862, 'checkout', 'approved', '4e2b3f27-dabf-416b-a00a-6861689e6001', 'null', 1798502801074, NULL),
+	(1798502801083589, 'cancelled', 261562118320124, 'checkout', '/cancel', '2eb04b05-5233-4467-8caa-8089ac909a71', NULL, 1798502801084, NULL);
 INSERT INTO holdfast.holdfast_schema VALUES
 	(1, 1, 1);
 INSERT INTO public.effect VALUES
 	('request', ''),
-	('completed reserve', ''),
 	('sleeping reserve', ''),
 	('parent reserve', ''),
+	('completed reserve', ''),
 	('waiting reserve', ''),
 	('signalled reserve', ''),
 	('asking reserve', ''),
-	('cancelled reserve', ''),
 	('retrying reserve', ''),
+	('cancelled reserve', ''),
 	('compensating reserve', ''),
-	('stuck reserve', ''),
-	('asking cook', '["replies","asking~hevgz6h2b","cook"]'),
 	('completed ship', ''),
-	('cancelled cook', '["replies","cancelled~1185aqqckg","cook"]'),
+	('stuck reserve', ''),
 	('billing handled', ''),
+	('asking cook', '["replies","asking~1czps761sc","cook"]'),
+	('cancelled cook', '["replies","cancelled~2kprz7wwl8","cook"]'),
 	('crashed reserve', ''),
-	('given', '{"key":"2044043d-9f24-8e72-8c16-f8fe91249d8b","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTAxNTc0NTkyMDAxXV0","id":"7825488622542424286","token":"1798501574407000"}');
-SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798501572639172, true);
+	('given', '{"key":"96329558-a144-8970-83c4-a45b9d9978af","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTAyODAxMDUxMDAxXV0","id":"7825488622542424286","token":"1798502800458000"}');
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798502782259016, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_later_id_seq', 1, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_sequence_seq', 8, true);
 ALTER TABLE ONLY holdfast.holdfast_audit
@@ -1011,12 +1020,17 @@ CREATE INDEX holdfast_replica_record_dead ON holdfast.holdfast_replica_record US
 CREATE INDEX holdfast_replica_record_hash ON holdfast.holdfast_replica_record USING btree (key_hash, digest);
 CREATE INDEX holdfast_saga_cause ON holdfast.holdfast_saga USING btree (name, cause, started_at_ms, id) WHERE (cause IS NOT NULL);
 CREATE INDEX holdfast_saga_deadline ON holdfast.holdfast_saga USING btree (name, deadline_at_ms) WHERE ((deadline_at_ms IS NOT NULL) AND (poll_at_ms IS NOT NULL) AND (cancel = 0));
-CREATE UNIQUE INDEX holdfast_saga_debounce ON holdfast.holdfast_saga USING btree (name, debounce_key, NULLIF(begun, 1)) WHERE ((debounce_key IS NOT NULL) AND (ended_at_ms IS NULL));
+CREATE UNIQUE INDEX holdfast_saga_debounce ON holdfast.holdfast_saga USING btree (name, debounce_key, (
+CASE
+    WHEN ((begun + is_burst_closed) = 0) THEN 0
+    ELSE NULL::integer
+END)) WHERE ((debounce_key IS NOT NULL) AND (ended_at_ms IS NULL));
 CREATE INDEX holdfast_saga_ended ON holdfast.holdfast_saga USING btree (ended_at_ms) WHERE (ended_at_ms IS NOT NULL);
 CREATE INDEX holdfast_saga_expiry ON holdfast.holdfast_saga USING btree ((((ended_at_ms + retention_ms) + kept_ms))) WHERE (((ended_at_ms + retention_ms) + kept_ms) IS NOT NULL);
 CREATE INDEX holdfast_saga_flow_expiry ON holdfast.holdfast_saga_flow USING btree (((window_at_ms + window_ms)));
 CREATE INDEX holdfast_saga_flow_key ON holdfast.holdfast_saga USING btree (name, flow_key) WHERE ((flow_key IS NOT NULL) AND (held_epoch IS NOT NULL));
 CREATE INDEX holdfast_saga_interrupted ON holdfast.holdfast_saga USING btree (name) WHERE (interruptions >= 3);
+CREATE INDEX holdfast_saga_key ON holdfast.holdfast_saga USING btree (saga_key, started_at_ms, id) WHERE (saga_key IS NOT NULL);
 CREATE INDEX holdfast_saga_limited ON holdfast.holdfast_saga USING btree (name, urgency, flow_key, poll_at_ms) WHERE ((poll_at_ms IS NOT NULL) AND (flow_key IS NOT NULL));
 CREATE INDEX holdfast_saga_poll ON holdfast.holdfast_saga USING btree (name, poll_at_ms) WHERE ((poll_at_ms IS NOT NULL) AND (urgency >= 0));
 CREATE INDEX holdfast_saga_request_id ON holdfast.holdfast_saga_request USING btree (COALESCE(id, request_id));
@@ -1025,6 +1039,7 @@ CREATE INDEX holdfast_saga_runner_owner ON holdfast.holdfast_saga_runner USING b
 CREATE INDEX holdfast_saga_signal_order ON holdfast.holdfast_saga_signal USING btree (incarnation, number);
 CREATE INDEX holdfast_saga_signal_unread ON holdfast.holdfast_saga_signal USING btree (unread_in, number) WHERE (unread_in IS NOT NULL);
 CREATE INDEX holdfast_saga_status ON holdfast.holdfast_saga USING btree (status, name, started_at_ms, id) WHERE (status IS NOT NULL);
+CREATE UNIQUE INDEX holdfast_saga_unique ON holdfast.holdfast_saga USING btree (name, unique_key) WHERE ((unique_key IS NOT NULL) AND (ended_at_ms IS NULL));
 CREATE INDEX holdfast_saga_urgency ON holdfast.holdfast_saga USING btree (name, urgency, poll_at_ms) WHERE (poll_at_ms IS NOT NULL);
 CREATE INDEX holdfast_two_phase_expiry ON holdfast.holdfast_two_phase USING btree (((begun_at_ms + retention_ms))) WHERE ((decision = 'abort'::text) AND (finished_at_ms IS NOT NULL));
 CREATE INDEX holdfast_two_phase_finished ON holdfast.holdfast_two_phase USING btree (log, decision, begun_at_ms, id) WHERE (finished_at_ms IS NOT NULL);

@@ -3,69 +3,69 @@ BEGIN TRANSACTION;
 CREATE TABLE IF NOT EXISTS "holdfast_schema" (id integer primary key, version integer not null, readable_from integer not null);
 INSERT INTO holdfast_schema VALUES(1,1,1);
 CREATE TABLE IF NOT EXISTS "holdfast_lease" (scope text not null, name text not null, owner text not null, epoch integer not null, until_ms integer not null, ttl_ms integer not null default 10000, heartbeat text, primary key (scope, name)) without rowid;
-INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798501575342,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798501575342,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798501575126,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798501575342,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798501575126,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/checkout','drain',1,1798501575342,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/child','drain',1,1798501575342,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/index','drain',1,1798501575342,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/report','drain',1,1798501575342,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798501575342,600000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:25184:24:68c16fe8-ec04',2,1798501585399,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:25184:24:68c16fe8-ec04',2,1798501585399,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:25184:24:68c16fe8-ec04',2,1798501585399,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:25184:24:68c16fe8-ec04',2,1798501585399,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:25184:24:68c16fe8-ec04',2,1798501585399,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:25184:24:68c16fe8-ec04',2,1798501585399,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:25184:24:68c16fe8-ec04',2,1798501585399,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:25184:24:68c16fe8-ec04',2,1798501585399,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:25184:24:68c16fe8-ec04','host:25184:24:68c16fe8-ec04',1,1798501585395,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:25184:25:68c16fe8-ec04',2,1798501585401,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:25184:25:68c16fe8-ec04',2,1798501585401,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:25184:25:68c16fe8-ec04',2,1798501585401,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:25184:25:68c16fe8-ec04',2,1798501585401,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:25184:25:68c16fe8-ec04',2,1798501585401,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:25184:25:68c16fe8-ec04',2,1798501585401,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:25184:25:68c16fe8-ec04',2,1798501585401,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:25184:25:68c16fe8-ec04',2,1798501585401,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:25184:25:68c16fe8-ec04','host:25184:25:68c16fe8-ec04',1,1798501585397,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:25184:15:68c16fe8-ec04',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:25184:15:68c16fe8-ec04',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:25184:15:68c16fe8-ec04',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:25184:15:68c16fe8-ec04',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:25184:15:68c16fe8-ec04',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:25184:15:68c16fe8-ec04',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:25184:15:68c16fe8-ec04',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:25184:15:68c16fe8-ec04',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:25184:26:68c16fe8-ec04',2,1798501585402,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:25184:26:68c16fe8-ec04',2,1798501585402,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:25184:26:68c16fe8-ec04',2,1798501585402,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:25184:26:68c16fe8-ec04',2,1798501585402,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:25184:26:68c16fe8-ec04',2,1798501585402,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:25184:26:68c16fe8-ec04',2,1798501585402,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:25184:26:68c16fe8-ec04',2,1798501585402,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:25184:26:68c16fe8-ec04',2,1798501585402,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:25184:26:68c16fe8-ec04','host:25184:26:68c16fe8-ec04',1,1798501585397,10000,NULL);
-INSERT INTO holdfast_lease VALUES('outbox/default/members','host:25184:23:68c16fe8-ec04','host:25184:23:68c16fe8-ec04',1,1798501585394,10000,NULL);
-INSERT INTO holdfast_lease VALUES('saga-runners/members','host:25184:22:68c16fe8-ec04','host:25184:22:68c16fe8-ec04',1,1798501585394,10000,'966eb4f8-88b9-4d39-a71f-ed4232f88965');
+INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798502807099,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798502807099,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798502806015,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798502807099,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798502806015,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/checkout','drain',1,1798502807099,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/child','drain',1,1798502807099,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/index','drain',1,1798502807099,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/report','drain',1,1798502807099,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798502807099,600000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:11014:24:9943e10b-ef3e',2,1798502817458,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:11014:24:9943e10b-ef3e',2,1798502817458,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:11014:24:9943e10b-ef3e',2,1798502817458,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:11014:24:9943e10b-ef3e',2,1798502817458,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:11014:24:9943e10b-ef3e',2,1798502817458,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:11014:24:9943e10b-ef3e',2,1798502817458,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:11014:24:9943e10b-ef3e',2,1798502817458,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:11014:24:9943e10b-ef3e',2,1798502817458,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:11014:24:9943e10b-ef3e','host:11014:24:9943e10b-ef3e',1,1798502817441,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:11014:25:9943e10b-ef3e',2,1798502817460,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:11014:25:9943e10b-ef3e',2,1798502817460,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:11014:25:9943e10b-ef3e',2,1798502817460,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:11014:25:9943e10b-ef3e',2,1798502817460,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:11014:25:9943e10b-ef3e',2,1798502817460,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:11014:25:9943e10b-ef3e',2,1798502817460,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:11014:25:9943e10b-ef3e',2,1798502817460,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:11014:25:9943e10b-ef3e',2,1798502817460,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:11014:25:9943e10b-ef3e','host:11014:25:9943e10b-ef3e',1,1798502817457,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:11014:15:9943e10b-ef3e',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:11014:15:9943e10b-ef3e',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:11014:15:9943e10b-ef3e',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:11014:15:9943e10b-ef3e',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:11014:15:9943e10b-ef3e',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:11014:15:9943e10b-ef3e',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:11014:15:9943e10b-ef3e',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:11014:15:9943e10b-ef3e',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:11014:26:9943e10b-ef3e',2,1798502817477,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:11014:26:9943e10b-ef3e',2,1798502817477,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:11014:26:9943e10b-ef3e',2,1798502817477,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:11014:26:9943e10b-ef3e',2,1798502817477,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:11014:26:9943e10b-ef3e',2,1798502817477,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:11014:26:9943e10b-ef3e',2,1798502817477,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:11014:26:9943e10b-ef3e',2,1798502817477,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:11014:26:9943e10b-ef3e',2,1798502817477,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:11014:26:9943e10b-ef3e','host:11014:26:9943e10b-ef3e',1,1798502817458,10000,NULL);
+INSERT INTO holdfast_lease VALUES('outbox/default/members','host:11014:23:9943e10b-ef3e','host:11014:23:9943e10b-ef3e',1,1798502817414,10000,NULL);
+INSERT INTO holdfast_lease VALUES('saga-runners/members','host:11014:22:9943e10b-ef3e','host:11014:22:9943e10b-ef3e',1,1798502817437,10000,'debf4882-5d21-4b4b-8dd2-485a68a8a74b');
 CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (id text not null, beat integer not null, until_ms integer not null, ttl_ms integer not null, primary key (id, beat));
-INSERT INTO holdfast_heartbeat VALUES('b369a278-259a-4a6c-9eef-403f54e868c3',1,1798501585105,10000);
-INSERT INTO holdfast_heartbeat VALUES('8b883bd3-c779-490d-a0aa-415a61fe5da5',4,1798501585189,10000);
-INSERT INTO holdfast_heartbeat VALUES('966eb4f8-88b9-4d39-a71f-ed4232f88965',4,1798501585394,10000);
+INSERT INTO holdfast_heartbeat VALUES('e4e260dc-22fd-4e42-93ec-16941df844fd',1,1798502815679,10000);
+INSERT INTO holdfast_heartbeat VALUES('f14c85eb-55ff-4cc6-ba29-d39f37887ea2',4,1798502816379,10000);
+INSERT INTO holdfast_heartbeat VALUES('debf4882-5d21-4b4b-8dd2-485a68a8a74b',4,1798502817414,10000);
 CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (scope text not null, id text not null, phase text not null, epoch integer not null, result text, recorded_at_ms integer not null, retention_ms integer not null default 604800000, primary key (scope, id, phase)) without rowid;
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798501575286,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798501575284,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~mt57yxql/cook:do','tickets',1,NULL,1798501575318,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~1rutj4ec2z/cook:do','tickets',1,NULL,1798501575319,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798501575135,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~mt57yxql','',0,NULL,1798501575319,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~mt57yxql','cook/do',0,NULL,1798501575319,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1rutj4ec2z','',0,NULL,1798501575319,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1rutj4ec2z','cook/do',0,NULL,1798501575319,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798502806949,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798502806944,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~2rakp81gqh/cook:do','tickets',1,NULL,1798502807044,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~7m1muwsp0/cook:do','tickets',1,NULL,1798502807046,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798502806169,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~2rakp81gqh','',0,NULL,1798502807045,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~2rakp81gqh','cook/do',0,NULL,1798502807045,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~7m1muwsp0','',0,NULL,1798502807046,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~7m1muwsp0','cook/do',0,NULL,1798502807046,315360000000);
 CREATE TABLE IF NOT EXISTS "holdfast_fence" (resource text primary key, token integer not null, holder text not null) without rowid;
-INSERT INTO holdfast_fence VALUES('import',1798501575370000,'host:25184:21:68c16fe8-ec04/1');
+INSERT INTO holdfast_fence VALUES('import',1798502807257000,'host:11014:21:9943e10b-ef3e/1');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   sequence integer primary key autoincrement,
   name text not null,
@@ -79,8 +79,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798501575450,NULL,'1b428749-af9c-4232-a239-2fae1184b84b','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2bf0c2b16-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798501575445001]],"alive":[["berlin",1798501575445001,{"at":"01a2bf0c2b16-0000-berlin","value":"soup"}]]}}',NULL);
-INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798501575450,NULL,'dedfcdd2-d965-469b-86ff-c501f7e0d789','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798502807921,NULL,'c2814e8b-d293-49a6-8a2d-afcda51f445e','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2bf1ef881-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798502807680001]],"alive":[["berlin",1798502807680001,{"at":"01a2bf1ef881-0000-berlin","value":"soup"}]]}}',NULL);
+INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798502807921,NULL,'9b3b872a-db06-4195-bce9-8577e250aecd','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   id integer primary key autoincrement,
   name text not null,
@@ -93,7 +93,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798587975140,1798501575140,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798589206185,1798502806185,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_parked" (
   name text not null,
   partition_no integer not null,
@@ -135,36 +135,36 @@ CREATE TABLE IF NOT EXISTS "holdfast_dead_letter" (
   cause text not null default '',
   error text
 );
-INSERT INTO holdfast_dead_letter VALUES('2d8d916b-bce9-4a07-908e-d131748f580c','inbox/billing',7,1,0,NULL,0,1798501575287,1798501575139,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+INSERT INTO holdfast_dead_letter VALUES('b62713c7-6358-4fbc-be5a-026fd1926cba','inbox/billing',7,1,0,NULL,0,1798502806951,1798502806173,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_attempt" (scope text not null, id text not null, phase text not null, attempts integer not null, started_at_ms integer not null, primary key (scope, id, phase)) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_session" (scope text not null, partition_no integer not null, owner text not null, primary key (scope, partition_no));
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:25184:24:68c16fe8-ec04');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:25184:24:68c16fe8-ec04');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:25184:24:68c16fe8-ec04');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:25184:24:68c16fe8-ec04');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:25184:24:68c16fe8-ec04');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:25184:24:68c16fe8-ec04');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:25184:24:68c16fe8-ec04');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:25184:24:68c16fe8-ec04');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:25184:25:68c16fe8-ec04');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:25184:25:68c16fe8-ec04');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:25184:25:68c16fe8-ec04');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:25184:25:68c16fe8-ec04');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:25184:25:68c16fe8-ec04');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:25184:25:68c16fe8-ec04');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:25184:25:68c16fe8-ec04');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:25184:25:68c16fe8-ec04');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:25184:26:68c16fe8-ec04');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:25184:26:68c16fe8-ec04');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:25184:26:68c16fe8-ec04');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:25184:26:68c16fe8-ec04');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:25184:26:68c16fe8-ec04');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:25184:26:68c16fe8-ec04');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:25184:26:68c16fe8-ec04');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:25184:26:68c16fe8-ec04');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:11014:24:9943e10b-ef3e');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:11014:24:9943e10b-ef3e');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:11014:24:9943e10b-ef3e');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:11014:24:9943e10b-ef3e');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:11014:24:9943e10b-ef3e');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:11014:24:9943e10b-ef3e');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:11014:24:9943e10b-ef3e');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:11014:24:9943e10b-ef3e');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:11014:25:9943e10b-ef3e');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:11014:25:9943e10b-ef3e');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:11014:25:9943e10b-ef3e');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:11014:25:9943e10b-ef3e');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:11014:25:9943e10b-ef3e');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:11014:25:9943e10b-ef3e');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:11014:25:9943e10b-ef3e');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:11014:25:9943e10b-ef3e');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:11014:26:9943e10b-ef3e');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:11014:26:9943e10b-ef3e');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:11014:26:9943e10b-ef3e');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:11014:26:9943e10b-ef3e');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:11014:26:9943e10b-ef3e');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:11014:26:9943e10b-ef3e');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:11014:26:9943e10b-ef3e');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:11014:26:9943e10b-ef3e');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (scope text not null, topic text not null, partition_no integer not null, key_queue text not null, sequence integer not null, attempt integer not null, parked_at_ms integer not null, due_at_ms integer not null, published_at_ms text not null, message_id text not null, message_key text, headers text not null, payload text not null, error text, request text, primary key (message_id, scope, topic));
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798501575229001,2,1798501575224,1798562162238,'1798501575139','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798501575229002,1,1798501575224,1798501575284,'1798501575139','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798502806698001,2,1798502806690,1798562864724,'1798502806179','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798502806698002,1,1798502806690,1798502806945,'1798502806180','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_head" (id integer primary key, next_offset integer not null default 0, broker text) without rowid;
 INSERT INTO holdfast_queue_head VALUES(1,6,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_topic" (topic text primary key, removed integer not null, first_offset integer not null default 0);
@@ -172,33 +172,33 @@ INSERT INTO holdfast_queue_topic VALUES('orders',0,0);
 INSERT INTO holdfast_queue_topic VALUES('tickets',0,0);
 INSERT INTO holdfast_queue_topic VALUES('replies',0,0);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_group" (id integer primary key, topic text not null, group_name text not null, partitions integer not null, unique (topic, group_name));
-INSERT INTO holdfast_queue_group VALUES(16151290865112,'orders','mail',8);
-INSERT INTO holdfast_queue_group VALUES(30375514563501,'replies','sagas',8);
-INSERT INTO holdfast_queue_group VALUES(61190888677499,'orders','billing',8);
-INSERT INTO holdfast_queue_group VALUES(124407538827151,'tickets','kitchen',8);
+INSERT INTO holdfast_queue_group VALUES(65914426527685,'orders','billing',8);
+INSERT INTO holdfast_queue_group VALUES(105959054657102,'tickets','kitchen',8);
+INSERT INTO holdfast_queue_group VALUES(107353702989971,'orders','mail',8);
+INSERT INTO holdfast_queue_group VALUES(112655943800501,'replies','sagas',8);
 CREATE TABLE IF NOT EXISTS "holdfast_consumer" (topic text not null, name text not null, group_name text not null, renames integer not null default 0, deployed_at_ms integer, removed_at_offset integer, primary key (topic, name));
 INSERT INTO holdfast_consumer VALUES('orders','mail','mail',0,NULL,NULL);
 INSERT INTO holdfast_consumer VALUES('orders','billing','billing',0,NULL,NULL);
 INSERT INTO holdfast_consumer VALUES('tickets','kitchen','kitchen',0,NULL,NULL);
 INSERT INTO holdfast_consumer VALUES('replies','sagas','sagas',0,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_message" (log_offset integer not null, published_at_ms integer not null, appended_at_ms integer not null, partition_no smallint not null, has_random_id smallint not null default 0, topic text not null, message_id text not null, message_key text, payload text not null, headers text, primary key (topic, log_offset)) without rowid;
-INSERT INTO holdfast_queue_message VALUES(0,1798501575139,1798501575224,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(1,1798501575139,1798501575224,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(2,1798501575139,1798501575224,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(3,1798501575139,1798501575224,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(4,1798501575305,1798501575316,11,0,'tickets','asking~mt57yxql/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~mt57yxql","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
-INSERT INTO holdfast_queue_message VALUES(5,1798501575305,1798501575316,15,0,'tickets','cancelled~1rutj4ec2z/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1rutj4ec2z","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(0,1798502806172,1798502806690,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(1,1798502806173,1798502806690,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(2,1798502806179,1798502806690,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(3,1798502806180,1798502806690,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(4,1798502807001,1798502807035,11,0,'tickets','asking~2rakp81gqh/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~2rakp81gqh","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(5,1798502807001,1798502807035,15,0,'tickets','cancelled~7m1muwsp0/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~7m1muwsp0","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (group_id integer not null, log_offset integer not null, appended_at_ms integer not null, partition_no integer not null, primary key (group_id, partition_no, log_offset)) without rowid;
-INSERT INTO holdfast_queue_pending VALUES(16151290865112,2,1798501575224,1);
-INSERT INTO holdfast_queue_pending VALUES(16151290865112,3,1798501575224,1);
-INSERT INTO holdfast_queue_pending VALUES(16151290865112,0,1798501575224,5);
-INSERT INTO holdfast_queue_pending VALUES(16151290865112,1,1798501575224,7);
+INSERT INTO holdfast_queue_pending VALUES(107353702989971,2,1798502806690,1);
+INSERT INTO holdfast_queue_pending VALUES(107353702989971,3,1798502806690,1);
+INSERT INTO holdfast_queue_pending VALUES(107353702989971,0,1798502806690,5);
+INSERT INTO holdfast_queue_pending VALUES(107353702989971,1,1798502806690,7);
 CREATE TABLE IF NOT EXISTS "holdfast_two_phase_log" (name text primary key, id text not null, verified text not null default '{}', pruned_before_ms integer not null default 0) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_two_phase" (id text primary key, log text not null, decision text not null, participants text not null, decided_by text not null, begun_at_ms integer not null, decided_at_ms integer not null, finished_at_ms integer, lost_in text, xid integer, retention_ms integer not null default 3600000) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_two_phase_receipt" (log text not null, participant text not null, begun_at_ms integer not null, id text not null, primary key (log, participant, begun_at_ms, id)) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_two_phase_pruned" (log text not null, participant text not null, before_ms integer not null, primary key (log, participant)) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_lock" (name text primary key, token integer not null, entries text not null, changed_ms integer not null) without rowid;
-INSERT INTO holdfast_lock VALUES('import',1798501575370000,'[{"holder":"host:25184:21:68c16fe8-ec04/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798501575370);
+INSERT INTO holdfast_lock VALUES('import',1798502807257000,'[{"holder":"host:11014:21:9943e10b-ef3e/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798502807257);
 CREATE TABLE IF NOT EXISTS "holdfast_id_counter" (name text not null, instance integer not null, next_sequence integer not null, primary key (name, instance)) without rowid;
 INSERT INTO holdfast_id_counter VALUES('ids',1,4096);
 CREATE TABLE IF NOT EXISTS "holdfast_saga" (
@@ -212,17 +212,20 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga" (
   priority integer not null default 0,
   id text primary key,
   name text not null,
+  kind text,
   parent_id text,
   saga_key text,
   flow_key text,
   debounce_key text,
-  former_debounce_key text,
+  unique_key text,
+  former_key text,
   input_hash text,
   input text,
   context text,
   is_erased smallint not null default 0,
   events smallint not null default 0,
   begun smallint not null default 0,
+  is_burst_closed smallint not null default 0,
   crashes integer not null default 0,
   cancel smallint not null default 0,
   interruptions integer not null default 0,
@@ -258,21 +261,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga" (
     when flow_key is not null then '/queue'
     else '/runner' end) stored
 );
-INSERT INTO holdfast_saga VALUES(57328764750972,1798501575142,NULL,NULL,NULL,315360000000,0,0,'completed','checkout',NULL,NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:25184:16:68c16fe8-ec04',NULL,1798501575312,'completed','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL);
-INSERT INTO holdfast_saga VALUES(76530490168739,1798501575145,NULL,NULL,NULL,315360000000,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,0,0,1,0,0,0,NULL,NULL,NULL,1798587975293,1,'host:25184:16:68c16fe8-ec04',NULL,NULL,'running',NULL,'sleep "wait"');
-INSERT INTO holdfast_saga VALUES(181099194245436,1798501575145,NULL,NULL,NULL,315360000000,0,0,'parent','checkout',NULL,NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:25184:16:68c16fe8-ec04',NULL,NULL,'running',NULL,'saga "parent/child"');
-INSERT INTO holdfast_saga VALUES(162591960048254,1798501575146,NULL,NULL,NULL,315360000000,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:25184:16:68c16fe8-ec04',NULL,NULL,'running',NULL,'signal "approved"');
-INSERT INTO holdfast_saga VALUES(237819809704870,1798501575146,NULL,NULL,NULL,315360000000,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:25184:16:68c16fe8-ec04',NULL,NULL,'running',NULL,'signal "approved"');
-INSERT INTO holdfast_saga VALUES(1787454016077,1798501575146,NULL,NULL,NULL,315360000000,0,0,'asking','checkout',NULL,NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:25184:16:68c16fe8-ec04',NULL,NULL,'running',NULL,'the reply to "cook"');
-INSERT INTO holdfast_saga VALUES(180145132025003,1798501575147,NULL,NULL,NULL,315360000000,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:25184:16:68c16fe8-ec04',NULL,NULL,'running',NULL,'the reply to "cook"');
-INSERT INTO holdfast_saga VALUES(14755126099988,1798501575148,NULL,NULL,NULL,315360000000,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,0,0,1,0,0,0,NULL,NULL,NULL,1798544873727,2,'host:25184:22:68c16fe8-ec04',NULL,NULL,'running',NULL,'retry of do "charge"');
-INSERT INTO holdfast_saga VALUES(173411049687313,1798501575148,NULL,NULL,NULL,315360000000,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,0,0,1,0,0,0,NULL,NULL,NULL,1798552377137,2,'host:25184:22:68c16fe8-ec04',NULL,NULL,'compensating',NULL,'retry of compensate "reserve"');
-INSERT INTO holdfast_saga VALUES(105803015292753,1798501575149,NULL,NULL,NULL,315360000000,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,0,0,1,0,0,0,NULL,NULL,NULL,NULL,1,'host:25184:16:68c16fe8-ec04',NULL,NULL,'stuck',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}');
-INSERT INTO holdfast_saga VALUES(81403471323594,1798501575149,NULL,NULL,NULL,315360000000,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,0,0,0,0,0,0,NULL,NULL,NULL,1798587975149,0,NULL,NULL,NULL,'running',NULL,NULL);
-INSERT INTO holdfast_saga VALUES(227571547158142,1798501575152,NULL,NULL,NULL,2592000000,0,0,'a70f6ecf-f21f-4608-889e-4c5c5063285f','index',NULL,NULL,'','page',NULL,'hBSe1SrjMv-5LVbU','"last"',NULL,0,0,0,0,0,0,NULL,NULL,NULL,1798587975153,0,NULL,NULL,NULL,'running',NULL,NULL);
-INSERT INTO holdfast_saga VALUES(279255656211683,1798501575304,NULL,181099194245436,NULL,315360000000,0,0,'parent/child','child','parent',NULL,NULL,NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,0,0,1,0,0,0,NULL,NULL,NULL,1798587975309,1,'host:25184:16:68c16fe8-ec04',NULL,NULL,'running',NULL,'sleep "wait"');
-INSERT INTO holdfast_saga VALUES(88578682915288,1798501575429,NULL,NULL,NULL,315360000000,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,0,0,1,0,0,0,NULL,NULL,NULL,1798501575429,1,'host:25184:22:68c16fe8-ec04',1,NULL,'running',NULL,NULL);
-INSERT INTO holdfast_saga VALUES(189716384471015,1798501575448,NULL,NULL,NULL,315360000000,0,0,'new','checkout',NULL,NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,0,0,1,0,0,0,NULL,NULL,NULL,1798501575448,1,'host:25184:22:68c16fe8-ec04',1,NULL,'running',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(24211354466265,1798502806194,NULL,NULL,NULL,315360000000,0,0,'completed','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:11014:16:9943e10b-ef3e',NULL,1798502807018,'completed','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL);
+INSERT INTO holdfast_saga VALUES(252232937690216,1798502806194,NULL,NULL,NULL,315360000000,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798589206963,1,'host:11014:16:9943e10b-ef3e',NULL,NULL,'running',NULL,'sleep "wait"');
+INSERT INTO holdfast_saga VALUES(45937397325862,1798502806195,NULL,NULL,NULL,315360000000,0,0,'parent','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:11014:16:9943e10b-ef3e',NULL,NULL,'running',NULL,'saga "parent/child"');
+INSERT INTO holdfast_saga VALUES(254466244130886,1798502806195,NULL,NULL,NULL,315360000000,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:11014:16:9943e10b-ef3e',NULL,NULL,'running',NULL,'signal "approved"');
+INSERT INTO holdfast_saga VALUES(171520230230885,1798502806196,NULL,NULL,NULL,315360000000,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:11014:16:9943e10b-ef3e',NULL,NULL,'running',NULL,'signal "approved"');
+INSERT INTO holdfast_saga VALUES(280118583285497,1798502806206,NULL,NULL,NULL,315360000000,0,0,'asking','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:11014:16:9943e10b-ef3e',NULL,NULL,'running',NULL,'the reply to "cook"');
+INSERT INTO holdfast_saga VALUES(21475339919172,1798502806209,NULL,NULL,NULL,315360000000,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:11014:16:9943e10b-ef3e',NULL,NULL,'running',NULL,'the reply to "cook"');
+INSERT INTO holdfast_saga VALUES(225918403814677,1798502806210,NULL,NULL,NULL,315360000000,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798502807484,2,'host:11014:22:9943e10b-ef3e',1,NULL,'running',NULL,'retry of do "charge"');
+INSERT INTO holdfast_saga VALUES(52215071579797,1798502806222,NULL,NULL,NULL,315360000000,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798502807484,2,'host:11014:22:9943e10b-ef3e',1,NULL,'compensating',NULL,'retry of compensate "reserve"');
+INSERT INTO holdfast_saga VALUES(160861243606976,1798502806222,NULL,NULL,NULL,315360000000,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:11014:16:9943e10b-ef3e',NULL,NULL,'stuck',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}');
+INSERT INTO holdfast_saga VALUES(98900422760960,1798502806228,NULL,NULL,NULL,315360000000,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798589206228,0,NULL,NULL,NULL,'running',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(206878546196965,1798502806229,NULL,NULL,NULL,2592000000,0,0,'5489f5fb-1b59-4c75-af92-c8d4e9ac8a22','index',NULL,NULL,'page','','page',NULL,NULL,'hBSe1SrjMv-5LVbU','"last"',NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798589206241,0,NULL,NULL,NULL,'running',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(188999048124080,1798502807000,NULL,45937397325862,NULL,315360000000,0,0,'parent/child','child',NULL,'parent',NULL,NULL,NULL,NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798589207015,1,'host:11014:16:9943e10b-ef3e',NULL,NULL,'running',NULL,'sleep "wait"');
+INSERT INTO holdfast_saga VALUES(222114530680565,1798502807558,NULL,NULL,NULL,315360000000,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798502807558,1,'host:11014:22:9943e10b-ef3e',1,NULL,'running',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(47564480476421,1798502807755,NULL,NULL,NULL,315360000000,0,0,'new','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798502807755,1,'host:11014:22:9943e10b-ef3e',1,NULL,'running',NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_call" (
   incarnation integer not null,
   began_at_ms integer not null,
@@ -297,36 +300,36 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_call" (
   finished_at_ms integer,
   primary key (incarnation, position)
 ) without rowid;
-INSERT INTO holdfast_saga_call VALUES(1787454016077,1798501575254,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798501575262,NULL);
-INSERT INTO holdfast_saga_call VALUES(1787454016077,1798501575270,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798501575292,NULL);
-INSERT INTO holdfast_saga_call VALUES(1787454016077,1798501575294,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(14755126099988,1798501575254,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798501575265,NULL);
-INSERT INTO holdfast_saga_call VALUES(14755126099988,1798501575270,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798501575291}',1798544873727,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(57328764750972,1798501575254,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798501575255,NULL);
-INSERT INTO holdfast_saga_call VALUES(57328764750972,1798501575270,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798501575292,NULL);
-INSERT INTO holdfast_saga_call VALUES(57328764750972,1798501575294,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,1798501575307,NULL);
-INSERT INTO holdfast_saga_call VALUES(76530490168739,1798501575254,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798501575257,NULL);
-INSERT INTO holdfast_saga_call VALUES(76530490168739,1798501575270,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798501575292,NULL);
-INSERT INTO holdfast_saga_call VALUES(76530490168739,1798501575293,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798587975293,1798501575293,NULL);
-INSERT INTO holdfast_saga_call VALUES(88578682915288,1798501575430,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798501575434,NULL);
-INSERT INTO holdfast_saga_call VALUES(88578682915288,1798501575435,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(105803015292753,1798501575294,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798501575294,NULL);
-INSERT INTO holdfast_saga_call VALUES(105803015292753,1798501575254,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798501575267,NULL);
-INSERT INTO holdfast_saga_call VALUES(105803015292753,1798501575270,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798501575292,NULL);
-INSERT INTO holdfast_saga_call VALUES(162591960048254,1798501575254,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798501575260,NULL);
-INSERT INTO holdfast_saga_call VALUES(162591960048254,1798501575270,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798501575292,NULL);
-INSERT INTO holdfast_saga_call VALUES(173411049687313,1798501575294,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798501575294,NULL);
-INSERT INTO holdfast_saga_call VALUES(173411049687313,1798501575254,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798501575309}',1798552377137,1798501575266,NULL);
-INSERT INTO holdfast_saga_call VALUES(173411049687313,1798501575270,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798501575292,NULL);
-INSERT INTO holdfast_saga_call VALUES(180145132025003,1798501575254,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798501575263,NULL);
-INSERT INTO holdfast_saga_call VALUES(180145132025003,1798501575270,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798501575292,NULL);
-INSERT INTO holdfast_saga_call VALUES(180145132025003,1798501575294,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(181099194245436,1798501575254,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798501575259,NULL);
-INSERT INTO holdfast_saga_call VALUES(181099194245436,1798501575270,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798501575292,NULL);
-INSERT INTO holdfast_saga_call VALUES(181099194245436,1798501575294,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(237819809704870,1798501575254,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798501575261,NULL);
-INSERT INTO holdfast_saga_call VALUES(237819809704870,1798501575270,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798501575292,NULL);
-INSERT INTO holdfast_saga_call VALUES(279255656211683,1798501575309,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798587975309,1798501575309,NULL);
+INSERT INTO holdfast_saga_call VALUES(21475339919172,1798502806842,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798502806878,NULL);
+INSERT INTO holdfast_saga_call VALUES(21475339919172,1798502806904,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798502806962,NULL);
+INSERT INTO holdfast_saga_call VALUES(21475339919172,1798502806966,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(24211354466265,1798502806842,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798502806843,NULL);
+INSERT INTO holdfast_saga_call VALUES(24211354466265,1798502806904,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798502806962,NULL);
+INSERT INTO holdfast_saga_call VALUES(24211354466265,1798502806965,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,1798502807003,NULL);
+INSERT INTO holdfast_saga_call VALUES(45937397325862,1798502806842,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798502806857,NULL);
+INSERT INTO holdfast_saga_call VALUES(45937397325862,1798502806904,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798502806962,NULL);
+INSERT INTO holdfast_saga_call VALUES(45937397325862,1798502806965,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(52215071579797,1798502806964,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798502806964,NULL);
+INSERT INTO holdfast_saga_call VALUES(52215071579797,1798502806842,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798502807015}',1798585357585,1798502806887,NULL);
+INSERT INTO holdfast_saga_call VALUES(52215071579797,1798502806904,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798502806962,NULL);
+INSERT INTO holdfast_saga_call VALUES(160861243606976,1798502806965,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798502806965,NULL);
+INSERT INTO holdfast_saga_call VALUES(160861243606976,1798502806842,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798502806899,NULL);
+INSERT INTO holdfast_saga_call VALUES(160861243606976,1798502806904,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798502806962,NULL);
+INSERT INTO holdfast_saga_call VALUES(171520230230885,1798502806842,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798502806869,NULL);
+INSERT INTO holdfast_saga_call VALUES(171520230230885,1798502806904,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798502806962,NULL);
+INSERT INTO holdfast_saga_call VALUES(188999048124080,1798502807015,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798589207015,1798502807015,NULL);
+INSERT INTO holdfast_saga_call VALUES(222114530680565,1798502807559,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798502807657,NULL);
+INSERT INTO holdfast_saga_call VALUES(222114530680565,1798502807658,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(225918403814677,1798502806842,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798502806879,NULL);
+INSERT INTO holdfast_saga_call VALUES(225918403814677,1798502806904,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798502806959}',1798553498250,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(252232937690216,1798502806842,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798502806855,NULL);
+INSERT INTO holdfast_saga_call VALUES(252232937690216,1798502806904,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798502806962,NULL);
+INSERT INTO holdfast_saga_call VALUES(252232937690216,1798502806963,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798589206963,1798502806963,NULL);
+INSERT INTO holdfast_saga_call VALUES(254466244130886,1798502806842,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798502806863,NULL);
+INSERT INTO holdfast_saga_call VALUES(254466244130886,1798502806904,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798502806962,NULL);
+INSERT INTO holdfast_saga_call VALUES(280118583285497,1798502806842,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798502806870,NULL);
+INSERT INTO holdfast_saga_call VALUES(280118583285497,1798502806904,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798502806962,NULL);
+INSERT INTO holdfast_saga_call VALUES(280118583285497,1798502806966,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_signal" (
   number integer primary key,
   saga_id text not null,
@@ -339,19 +342,19 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_signal" (
   refusal text,
   unique (incarnation, name, id)
 );
-INSERT INTO holdfast_saga_signal VALUES(1,'signalled',237819809704870,'checkout','approved','6c61a8aa-93ec-4431-a537-49eabd05b8f9','null',1798501575449,NULL);
-INSERT INTO holdfast_saga_signal VALUES(2,'cancelled',180145132025003,'checkout','/cancel','dd7e9ca0-7afb-4ff8-90f2-002f4afe2bf0',NULL,1798501575449,NULL);
+INSERT INTO holdfast_saga_signal VALUES(1,'signalled',171520230230885,'checkout','approved','3f046f27-ef59-4d64-b707-a37055125436','null',1798502807756,NULL);
+INSERT INTO holdfast_saga_signal VALUES(2,'cancelled',21475339919172,'checkout','/cancel','912711bc-d338-4419-ae14-ce25d0f064e8',NULL,1798502807818,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_schedule" (name text primary key, last_tick_ms integer not null, cron text not null, timezone text not null, saga_name text not null default '', runners text not null default '[]', run_id text, requested_at_ms integer) without rowid;
-INSERT INTO holdfast_saga_schedule VALUES('report',1798501575175,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:25184:22:68c16fe8-ec04","isFunction":true}]',NULL,NULL);
+INSERT INTO holdfast_saga_schedule VALUES('report',1798502806328,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:11014:22:9943e10b-ef3e","isFunction":true}]',NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_runner" (name text not null, owner text not null, primary key (name, owner)) without rowid;
 INSERT INTO holdfast_saga_runner VALUES('checkout','');
 INSERT INTO holdfast_saga_runner VALUES('child','');
 INSERT INTO holdfast_saga_runner VALUES('index','');
 INSERT INTO holdfast_saga_runner VALUES('report','');
-INSERT INTO holdfast_saga_runner VALUES('checkout','host:25184:22:68c16fe8-ec04');
-INSERT INTO holdfast_saga_runner VALUES('child','host:25184:22:68c16fe8-ec04');
-INSERT INTO holdfast_saga_runner VALUES('index','host:25184:22:68c16fe8-ec04');
-INSERT INTO holdfast_saga_runner VALUES('report','host:25184:22:68c16fe8-ec04');
+INSERT INTO holdfast_saga_runner VALUES('checkout','host:11014:22:9943e10b-ef3e');
+INSERT INTO holdfast_saga_runner VALUES('child','host:11014:22:9943e10b-ef3e');
+INSERT INTO holdfast_saga_runner VALUES('index','host:11014:22:9943e10b-ef3e');
+INSERT INTO holdfast_saga_runner VALUES('report','host:11014:22:9943e10b-ef3e');
 CREATE TABLE IF NOT EXISTS "holdfast_saga_flow" (flow_key text primary key, window_at_ms integer not null, window_ms integer not null, used integer not null) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_saga_request" (
   number integer primary key,
@@ -376,7 +379,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_record" (
   retention_ms integer not null default 0,
   primary key (collection, record_key)
 );
-INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin",1798501575445001]]','[["berlin",1798501575445001,{"at":"01a2bf0c2b16-0000-berlin","value":"soup"}]]',0,20686664205384,22426292928276,1798501575446,0);
+INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin",1798502807680001]]','[["berlin",1798502807680001,{"at":"01a2bf1ef881-0000-berlin","value":"soup"}]]',0,20686664205384,51644251462589,1798502807708,0);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_member" (
   replica text primary key,
   is_self integer not null default 0,
@@ -402,7 +405,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_conflict" (
 CREATE TABLE IF NOT EXISTS "holdfast_replica_ack" (change_id text not null, replica text not null, at_ms integer not null, primary key (change_id, replica)) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_audit" (id text primary key, at_ms integer not null, actor text not null, action_name text not null, target text not null, state text not null, totals text not null, results text not null, progress text, selection text, sent text);
 CREATE TABLE IF NOT EXISTS "holdfast_history" (slot integer primary key, minute_no integer not null, handled integer not null, failed integer not null, longest_wait integer not null);
-INSERT INTO holdfast_history VALUES(1426,29975026,0,0,0);
+INSERT INTO holdfast_history VALUES(6,29975046,0,0,0);
 CREATE TABLE IF NOT EXISTS "holdfast_placement" (subject text primary key, value text not null) without rowid;
 CREATE TABLE effect (what text, detail text);
 INSERT INTO effect VALUES('request','');
@@ -418,10 +421,10 @@ INSERT INTO effect VALUES('compensating reserve','');
 INSERT INTO effect VALUES('stuck reserve','');
 INSERT INTO effect VALUES('billing handled','');
 INSERT INTO effect VALUES('completed ship','');
-INSERT INTO effect VALUES('asking cook','["replies","asking~mt57yxql","cook"]');
-INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~1rutj4ec2z","cook"]');
+INSERT INTO effect VALUES('asking cook','["replies","asking~2rakp81gqh","cook"]');
+INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~7m1muwsp0","cook"]');
 INSERT INTO effect VALUES('crashed reserve','');
-INSERT INTO effect VALUES('given','{"key":"fbd11635-6695-8da6-a4e2-59e91312fe23","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTAxNTc1NDQ1MDAxXV0","id":"7825488622542424286","token":"1798501575370000"}');
+INSERT INTO effect VALUES('given','{"key":"c34167c5-6f61-836d-9c01-5af6077a41a0","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTAyODA3NjgwMDAxXV0","id":"7825488622542424286","token":"1798502807257000"}');
 DELETE FROM sqlite_sequence;
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox',8);
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox_later',1);
@@ -454,7 +457,9 @@ CREATE INDEX "holdfast_saga_poll" on "holdfast_saga" (name, poll_at_ms) where po
 CREATE INDEX "holdfast_saga_flow_key" on "holdfast_saga" (name, flow_key) where flow_key is not null and held_epoch is not null;
 CREATE INDEX "holdfast_saga_urgency" on "holdfast_saga" (name, urgency, poll_at_ms) where poll_at_ms is not null;
 CREATE INDEX "holdfast_saga_limited" on "holdfast_saga" (name, urgency, flow_key, poll_at_ms) where poll_at_ms is not null and flow_key is not null;
-CREATE UNIQUE INDEX "holdfast_saga_debounce" on "holdfast_saga" (name, debounce_key, nullif(begun, 1)) where debounce_key is not null and ended_at_ms is null;
+CREATE UNIQUE INDEX "holdfast_saga_debounce" on "holdfast_saga" (name, debounce_key, (case when begun + is_burst_closed = 0 then 0 end)) where debounce_key is not null and ended_at_ms is null;
+CREATE UNIQUE INDEX "holdfast_saga_unique" on "holdfast_saga" (name, unique_key) where unique_key is not null and ended_at_ms is null;
+CREATE INDEX "holdfast_saga_key" on "holdfast_saga" (saga_key, started_at_ms, id) where saga_key is not null;
 CREATE INDEX "holdfast_saga_deadline" on "holdfast_saga" (name, deadline_at_ms) where deadline_at_ms is not null and poll_at_ms is not null and cancel = 0;
 CREATE INDEX "holdfast_saga_interrupted" on "holdfast_saga" (name) where interruptions >= 3;
 CREATE INDEX "holdfast_saga_cause" on "holdfast_saga" (name, cause, started_at_ms, id) where cause is not null;

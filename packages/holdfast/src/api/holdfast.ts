@@ -27,6 +27,7 @@ import { requireSchema } from '../store/transaction/schema-check.ts'
 import { transactionEntries } from '../store/transaction/transaction-options.ts'
 import type { SagaContext } from '../workflows/saga/definition.ts'
 import { type AnyHoldfast, INTERNALS, type Internals, type WorkDefinition } from './internals.ts'
+import { defineJob, type JobContext, type JobDefinition, type JobOptions } from './job.ts'
 import { OnceOptions, type OnceRequest, type OnceSettings, once } from './once.ts'
 import {
   type CronOptions,
@@ -110,9 +111,29 @@ export interface Holdfast<Tx> extends AnyHoldfast {
     options?: SagaOptions<Input>,
   ): SagaDefinition<Tx, Input, Stored<Output>>
   /**
+   * Defines a background job. Start it in your own transaction, and it runs if and only if that transaction commits.
+   *
+   * `work` runs at least once: again after an error or a crash, always with the same `key`. A process begins no attempt
+   * while an earlier one is still running there within its time limit. A job is a saga with one step, so it has the
+   * same handle, limits and commands.
+   *
+   * @throws CONFIG_INVALID if the name or an option is invalid
+   * @see Leach, "Transactionally Staged Job Drains in Postgres" (2017)
+   * @example
+   * ```ts
+   * const sendReceipt = hf.job('send-receipt', (order: Order) => mail(order), { concurrency: 20 })
+   * await hf.transaction((tx) => sendReceipt.start(tx, order))
+   * ```
+   */
+  job<Input = undefined, Output = void>(
+    name: string,
+    work: (input: Input, context: JobContext) => Output | PromiseLike<Output>,
+    options?: JobOptions<Input>,
+  ): JobDefinition<Tx, Input, Stored<Output>>
+  /**
    * Defines a schedule. At each tick, `work` commits exactly once, however many workers run it. Runs do
    * not overlap: after a long run, a pause or an outage, only the latest missed tick runs. A changed expression
-   * begins when it is deployed. `work` can also be a saga, which receives the tick as its input.
+   * begins when it is deployed. `work` can also be a job or a saga, which receives the tick as its input.
    *
    * `schedule` is a cron expression with five or six fields, or a shortcut such as `@daily`.
    *
@@ -162,7 +183,7 @@ export interface Holdfast<Tx> extends AnyHoldfast {
     options?: OnceSettings,
   ): Promise<Stored<T>>
   /**
-   * Returns a worker for these consumers, sagas, schedules and leaders. It also relays published events, and
+   * Returns a worker for these consumers, jobs, sagas, schedules and leaders. It also relays published events, and
    * deletes old records. Nothing runs before `start` or `drain`. Any number of processes can run the same
    * list.
    *
@@ -285,6 +306,7 @@ export function assembleHoldfast<Tx>(
     [INTERNALS]: internals,
     topic: (name, definition) => defineTopic(internals, name, definition),
     saga: (name, code, given) => defineSaga(internals, name, code, given),
+    job: (name, work, given) => defineJob(internals, name, work, given),
     cron: (name, schedule, work, given) => defineCron(internals, name, schedule, work, given),
     async transaction(work, given) {
       checkArguments('hf.transaction', isFunction('the work', work))

@@ -4,6 +4,7 @@ import type { Stored } from '../core/validation/codec.ts'
 import {
   ageMs,
   count,
+  delay,
   durationMs,
   type EntriesOf,
   FOREVER_MS,
@@ -18,14 +19,23 @@ import type { StandardSchemaV1 } from '../core/validation/standard-schema.ts'
 import { refuseNesting } from '../store/orm/application-tx.ts'
 import { stepsIn } from '../store/orm/call-in.ts'
 import type { AnyTransaction } from '../store/store.ts'
-import { wait } from '../store/transaction/steps.ts'
-import { retryPolicy } from '../workflows/saga/attempts/retry-policy.ts'
+import { runSteps, wait } from '../store/transaction/steps.ts'
+import { CallSchema } from '../workflows/saga/calls/perform.ts'
 import type { AnySaga, SagaContext, StartOptions, StepOptions } from '../workflows/saga/definition.ts'
-import { type SagaHandle, sagaHandle } from '../workflows/saga/handle.ts'
-import { SAGA_ID_LENGTH_MAX } from '../workflows/saga/journal/rows.ts'
+import { type SagaHandle, type StartedHandle, sagaHandle } from '../workflows/saga/handle.ts'
+import type { Started } from '../workflows/saga/insert-starts.ts'
+import { SAGA_ID_LENGTH_MAX, WAIT_MAX_MS } from '../workflows/saga/journal/rows.ts'
 import { standardSchema } from '../workflows/saga/journal/value.ts'
 import { canParse } from '../workflows/saga/runner/ticks.ts'
-import { prepareStart, startAlone, startSteps } from '../workflows/saga/start.ts'
+import {
+  prepareMany,
+  prepareStart,
+  type ResolvedStart,
+  startAlone,
+  startManySteps,
+  startSteps,
+  startTogether,
+} from '../workflows/saga/start.ts'
 import type { AnyHoldfast, Internals, WorkDefinition } from './internals.ts'
 import { INTERNALS, WORK } from './internals.ts'
 
@@ -47,12 +57,23 @@ export interface SagaOptions<Input> {
    * limit.
    */
   readonly concurrency?: number
-  /** Groups sagas for `concurrencyPerKey`, `rate` and erasure, for example by customer. Default: a single group. */
+  /** The maximum number that run concurrently in one worker, for example to protect its memory. Default: no limit. */
+  readonly concurrencyPerWorker?: number
+  /** Groups sagas for `concurrencyPerKey`, `rate`, lists and erasure, for example by customer. Default: a single group. */
   readonly key?: (input: Input) => string
   /** The maximum number of sagas with the same `key` that run concurrently. Default: no limit. */
   readonly concurrencyPerKey?: number
-  /** At most `limit` sagas per key begin in each window of `perMs`. Default: no limit. */
+  /**
+   * At most `limit` sagas per key begin in each window of `perMs`. The windows are fixed, so twice as many can begin
+   * around the end of one. Default: no limit.
+   */
   readonly rate?: { readonly limit: number; readonly perMs: number }
+  /**
+   * Returns 1 to 400 characters. While a saga with this key is unfinished, a start with the same key does nothing,
+   * and returns that saga's handle. Unlike an `id`, the key is free again as soon as the saga has ended. The running
+   * saga may miss what your transaction has changed; use `debounce` if that matters. Default: no such key.
+   */
+  readonly uniqueKey?: (input: Input) => string
   /**
    * Runs one saga for a burst of starts. A start replaces the input of the waiting saga with the same key,
    * returns that saga's handle, and begins its delay again. If the saga has begun, a new saga waits until it
@@ -60,7 +81,7 @@ export interface SagaOptions<Input> {
    * @see https://www.inngest.com/docs/guides/debounce
    */
   readonly debounce?: {
-    /** Returns 1 to 400 characters, such as the id of a document. Default: one key for all starts. */
+    /** Returns 1 to 400 characters, such as the tenant and the id of a document. Default: one key for all starts. */
     readonly key?: (input: Input) => string
     /** The saga is due when its key has had no start for this time. */
     readonly periodMs: number
@@ -86,11 +107,13 @@ const sagaRetentionMs = v.optional(
   ),
 )
 
-const SagaSchema = v.object({
+export const SagaSchema = v.object({
   retentionMs: sagaRetentionMs,
   timeoutMs: v.optional(ageMs),
   schema: v.optional(standardSchema),
   concurrency: v.optional(limitSize),
+  concurrencyPerWorker: v.optional(limitSize),
+  uniqueKey: v.optional(functionOf<(input: never) => string>()),
   key: v.optional(functionOf<(input: never) => string>()),
   concurrencyPerKey: v.optional(limitSize),
   rate: v.optional(v.object({ limit: limitSize, perMs }, 'must be { limit, perMs }')),
@@ -106,22 +129,22 @@ const SagaSchema = v.object({
   ),
 } satisfies EntriesOf<SagaOptions<unknown>>)
 
-const StartSchema = v.object({
+export const StartSchema = v.object({
   id: v.optional(storedName(SAGA_ID_LENGTH_MAX)),
   priority: v.optional(count(0, 1_000)),
-  delayMs: v.optional(ageMs),
+  delayMs: v.optional(delay(WAIT_MAX_MS)),
   timeoutMs: v.optional(ageMs),
 } satisfies EntriesOf<StartOptions>)
 
 /** The result of `hf.saga`. Add it to the list of a worker. Any process can start it. */
-export interface SagaDefinition<Tx, Input, Output> extends WorkDefinition {
+export interface SagaDefinition<Tx, Input, Output, Options = StartOptions> extends WorkDefinition {
   readonly name: string
   /**
    * Starts the saga if and only if `tx` commits. If you have no other writes, pass `hf` instead of `tx`: the
    * start has then committed when the promise resolves, and many starts can share one commit. Inside a callback
    * that has a transaction, only `tx` is accepted.
    *
-   * A repeated start with the same `id` and input changes nothing. The input can hold JSON values, dates,
+   * A repeated start with the same `id` and input changes nothing, and its handle has `isNew: false`. The input can hold JSON values, dates,
    * bigints, bytes, Map and Set, up to 1 MiB.
    *
    * With `debounce`, the start takes no `id` or `delayMs`, and locks its key until `tx` ends.
@@ -133,7 +156,19 @@ export interface SagaDefinition<Tx, Input, Output> extends WorkDefinition {
    * await hf.transaction((tx) => checkout.start(tx, order, { id: `checkout-${order.id}` }))
    * ```
    */
-  start(tx: Tx | AnyHoldfast, input: Input, options?: StartOptions): Promise<SagaHandle<Output, Tx>>
+  start(tx: Tx | AnyHoldfast, input: Input, options?: Options): Promise<StartedHandle<Output, Tx>>
+  /**
+   * Like `start` for each item, with one statement for every 2,000 items. Returns their handles in the same order.
+   * @throws the errors of `start`, which name the index of the item. No item is started then.
+   * @example
+   * ```ts
+   * await checkout.startMany(hf, [{ input: order, id: `checkout-${order.id}` }])
+   * ```
+   */
+  startMany(
+    tx: Tx | AnyHoldfast,
+    items: readonly ({ readonly input: Input } & Options)[],
+  ): Promise<StartedHandle<Output, Tx>[]>
   /**
    * Starts the saga and waits for its output. A worker in any process can run it.
    * @throws the errors of `start` and of the handle's `result`
@@ -142,7 +177,7 @@ export interface SagaDefinition<Tx, Input, Output> extends WorkDefinition {
    * const receipt = await checkout.run(order, { id: `checkout-${order.id}` })
    * ```
    */
-  run(input: Input, options?: StartOptions): Promise<Output>
+  run(input: Input, options?: Options): Promise<Output>
   /**
    * Returns the handle of a saga that any process may have started. Does no I/O. If the id belongs to
    * another definition, the handle's methods throw SAGA_NOT_FOUND.
@@ -161,34 +196,70 @@ export function defineSaga<Tx, Input, Output>(
   options?: SagaOptions<Input>,
 ): SagaDefinition<Tx, Input, Stored<Output>> {
   checkArguments('hf.saga', isName('the name', name, 150), isFunction('the code', code))
-  const resolved = resolveOptions('hf.saga', SagaSchema, options)
-  const { periodMs = 0, timeoutMs = periodMs } = resolved.debounce ?? {}
-  checkArguments('hf.saga', timeoutMs >= periodMs || 'debounce.timeoutMs must be at least debounce.periodMs')
-  const isLimited = (resolved.concurrency ?? resolved.concurrencyPerKey ?? resolved.rate) !== undefined
-  const saga: AnySaga = { name, options: resolved, isLimited, code: code as never }
+  const saga = {
+    name,
+    kind: 'saga',
+    options: resolveOptions('hf.saga', SagaSchema, options),
+    code: code as never,
+  } as const
+  return createDefinition(owner, saga, (subject, given) => resolveOptions(subject, StartSchema, given))
+}
+
+/** Builds the result of `hf.saga` or `hf.job`. `resolveStart` checks the options of a start. */
+export function createDefinition<Tx, Input, Output, Options>(
+  owner: Internals,
+  given: Omit<AnySaga, 'isLimited'>,
+  resolveStart: (subject: string, options: unknown) => ResolvedStart,
+): SagaDefinition<Tx, Input, Output, Options> {
+  const { name, kind, options } = given
+  const { periodMs = 0, timeoutMs = periodMs } = options.debounce ?? {}
+  checkArguments(
+    `hf.${kind}`,
+    timeoutMs >= periodMs || 'debounce.timeoutMs must be at least debounce.periodMs',
+    !(options.debounce && options.uniqueKey) || 'debounce and uniqueKey exclude each other',
+  )
+  const isLimited = (options.concurrency ?? options.concurrencyPerKey ?? options.rate) !== undefined
+  const saga: AnySaga = { ...given, isLimited }
   const { store } = owner
-  const subject = `start of saga "${name}"`
-  const handleOf = (id: string, isStarted = true) =>
-    sagaHandle(store, id, { name, isStarted }) as SagaHandle<Stored<Output>, Tx>
-  async function startOn(target: Internals, input: Input, given: StartOptions | undefined, call = subject) {
-    checkArguments(call, target === owner || 'the saga was defined with another result of holdfast(db)')
+  const subject = `start of ${kind} "${name}"`
+  const handleOf = (id: string, isStarted: boolean) =>
+    sagaHandle(store, id, { name, isJob: kind === 'job', isStarted }) as SagaHandle<Output, Tx>
+  const startedHandle = ({ id, isNew }: Started) => ({ ...handleOf(id, true), isNew })
+  const targetOf = (tx: unknown) => (tx as Partial<AnyHoldfast> | undefined)?.[INTERNALS]
+  function checkTarget(call: string, target: Internals): void {
+    checkArguments(call, target === owner || `the ${kind} was defined with another result of holdfast(db)`)
     refuseNesting(call, store)
-    return handleOf(await startAlone(store, saga, input, resolveOptions(call, StartSchema, given)))
   }
+  async function startOn(target: Internals, input: Input, start: unknown, call = subject) {
+    checkTarget(call, target)
+    return startedHandle(await startAlone(store, saga, input, resolveStart(call, start)))
+  }
+  const prepareItems = (items: unknown) => prepareMany(store, saga, items, resolveStart)
   return {
     [WORK]: { owner, saga },
     name,
-    start(tx, input, given) {
-      const target = (tx as Partial<AnyHoldfast> | undefined)?.[INTERNALS]
-      if (target) return startOn(target, input, given)
+    start(tx, input, start) {
+      const target = targetOf(tx)
+      if (target) return startOn(target, input, start)
       return stepsIn(tx as AnyTransaction, { subject, store }, function* (open) {
-        const row = yield* wait(prepareStart(store, saga, input, resolveOptions(subject, StartSchema, given)))
-        return handleOf(yield* startSteps(open, row))
+        const row = yield* wait(prepareStart(store, saga, input, resolveStart(subject, start)))
+        return startedHandle(yield* startSteps(open, row))
       })
     },
-    run: async (input, given) => (await startOn(owner, input, given, `run of saga "${name}"`)).result(),
+    startMany(tx, items) {
+      const target = targetOf(tx)
+      async function startAll(on: Internals) {
+        checkTarget(subject, on)
+        return (await startTogether(store, await runSteps(prepareItems(items)))).map(startedHandle)
+      }
+      if (target) return startAll(target)
+      return stepsIn(tx as AnyTransaction, { subject, store }, function* (open) {
+        return (yield* startManySteps(open, yield* prepareItems(items))).map(startedHandle)
+      })
+    },
+    run: async (input, start) => (await startOn(owner, input, start, `run of ${kind} "${name}"`)).result(),
     get(id) {
-      checkArguments('saga.get', isName('id', id, 500))
+      checkArguments(`${kind}.get`, isName('id', id, 500))
       return handleOf(id, false)
     },
   }
@@ -204,12 +275,12 @@ export interface CronOptions
 const CronSchema = v.object({
   retentionMs: sagaRetentionMs,
   timezone: v.optional(storedName(100)),
-  retry: v.optional(retryPolicy),
+  retry: CallSchema.entries.retry,
   timeoutMs: v.optional(durationMs()),
 } satisfies EntriesOf<CronOptions>)
 
-/** A schedule runs a transaction, or starts a saga whose input is the tick. */
-export type CronWork<Tx> = ((tx: Tx, tick: Date) => unknown) | SagaDefinition<Tx, Date, unknown>
+/** A schedule runs a transaction, or starts a job or a saga whose input is the tick. */
+export type CronWork<Tx> = ((tx: Tx, tick: Date) => unknown) | SagaDefinition<Tx, Date, unknown, never>
 
 export function defineCron<Tx>(
   owner: Internals,
@@ -235,12 +306,14 @@ export function defineCron<Tx>(
       (step.retry ?? step.timeoutMs) === undefined ||
       'set retry and timeoutMs on the steps of the saga',
     given === undefined || retentionMs === undefined || 'set retentionMs on the saga',
-    given?.saga?.options.debounce === undefined || 'a schedule cannot start a saga that has debounce',
+    (given?.saga?.options.debounce ?? given?.saga?.options.uniqueKey) === undefined ||
+      'a schedule cannot start a saga that has debounce or uniqueKey',
     canParse(cron, timezone) || `cannot read the cron expression ${show(cron)} or the timezone`,
   )
   const run = work as (tx: unknown, tick: Date) => unknown
   const saga: AnySaga = given?.saga ?? {
     name,
+    kind: 'saga',
     options: { retentionMs },
     isLimited: false,
     code: (s, tick: Date) => s.transaction('run', async (tx) => void (await run(tx, tick)), step),

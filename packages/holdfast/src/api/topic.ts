@@ -7,7 +7,7 @@ import * as v from 'valibot'
 import { checkArguments, isFunction, isName, isObject, isSchema } from '../core/validation/arguments.ts'
 import {
   count,
-  durationMs,
+  delay,
   type EntriesOf,
   flag,
   functionOf,
@@ -95,8 +95,11 @@ export type EventToEncode<E extends Events> = {
 export interface PublishOptions {
   /** Consumers skip an event if they have handled one that was published with the same `id`. Default: a random UUID. */
   readonly id?: string | undefined
-  /** Delays the event, on the database's clock. Later events of the key can overtake it. Default 0. */
-  readonly delayMs?: number | undefined
+  /**
+   * Delays the event by this time or until this instant, on the database's clock. The past means now. Later events of
+   * the key can overtake it. Default 0.
+   */
+  readonly delayMs?: number | Date | undefined
   /** Consumers receive the headers unchanged. They have at most 16 KiB in total. Default: none. */
   readonly headers?: Readonly<Record<string, string>> | undefined
 }
@@ -251,7 +254,7 @@ const BatchOptions = v.object({ ...consumerEntries, maxBatchSize: v.optional(cou
 const Publish = v.object({
   id: v.optional(storedName()),
   // The delay may exceed the limit of `setTimeout`, because the due time is stored in the database.
-  delayMs: v.optional(durationMs({ min: 0, max: TEN_YEARS_MS })),
+  delayMs: v.optional(delay(TEN_YEARS_MS)),
   headers: v.optional(
     valueThat<Record<string, string>>('an object of strings', (value) => isObject('headers', value) === true),
   ),

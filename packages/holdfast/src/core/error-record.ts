@@ -7,6 +7,7 @@ import { STATUS_CODES } from 'node:http'
 import type { ErrorCause, ErrorRecord, Outcome } from './errors/error-table.ts'
 import { isHoldfastError } from './errors/errors.ts'
 import { isError, safeMessageOf, toInspectable } from './errors/thrown.ts'
+import { askedDelayMs } from './time/backoff.ts'
 import { encodeJson } from './validation/json.ts'
 
 export type { ErrorCause, ErrorRecord }
@@ -51,6 +52,7 @@ export function recordError(value: unknown, during?: string): ErrorRecord {
     ...(typeof word === 'string' && { reason: storable(word) }),
     ...refusalOf(thrown),
     ...(OUTCOMES.includes(outcome) && { outcome: outcome as Outcome }),
+    ...(askedDelayMs(thrown) > 0 && { retryAfterMs: askedDelayMs(thrown) }),
     ...(causes.length > 0 && { causes }),
   }
 }

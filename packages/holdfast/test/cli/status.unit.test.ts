@@ -60,6 +60,7 @@ const busy: Status = {
   gaveUp: [
     {
       kind: 'dead-letters',
+      isJob: false,
       name: 'order.placed',
       cause: '3fa2c19b70',
       reason: 'too large',

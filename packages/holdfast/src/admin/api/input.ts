@@ -54,6 +54,7 @@ export const CONFLICTS: EntriesOf<ConflictSelection> = { collection: field, key:
 export const SAGAS: EntriesOf<SagaSelection> = {
   ids,
   name: field,
+  key: field,
   cause: field,
   state: v.optional(oneOf('running', 'compensating', 'stuck', 'completed', 'failed', 'cancelled')),
   waitsFor: v.optional(

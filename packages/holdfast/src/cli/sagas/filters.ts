@@ -23,6 +23,7 @@ export const FILTER_STATES: readonly SagaState[] = [
 
 export const SAGA_FILTERS: Readonly<Record<string, OptionSpec>> = {
   name: { type: 'string', value: 'NAME', summary: 'filter by saga name' },
+  key: { type: 'string', value: 'KEY', summary: 'filter by the key, unique key or debounce key' },
   state: { type: 'string', value: 'STATE', summary: `filter by state: ${FILTER_STATES.join(', ')}` },
   cause: {
     type: 'string',
@@ -92,6 +93,7 @@ export function readBulkFilter(invocation: Invocation): SagaSelection {
 
 export function readSagaFilter(invocation: Invocation): SagaSelection {
   const name = textValue(invocation, 'name')
+  const key = textValue(invocation, 'key')
   const state = textValue(invocation, 'state')
   const cause = textValue(invocation, 'cause')
   const olderThan = textValue(invocation, 'older-than')
@@ -100,6 +102,7 @@ export function readSagaFilter(invocation: Invocation): SagaSelection {
   return {
     ...(invocation.positionals.length > 0 && { ids: invocation.positionals }),
     ...(name !== undefined && { name }),
+    ...(key !== undefined && { key }),
     ...(cause !== undefined && { cause }),
     ...(state !== undefined && { state: state as SagaState }),
     ...(olderThan !== undefined && { olderThanMs: parseAge('older-than', olderThan) }),

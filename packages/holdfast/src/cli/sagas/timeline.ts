@@ -19,8 +19,9 @@ const MARKS: Readonly<Record<string, string>> = {
 /** Formats a saga as a summary followed by one line per call. Times are relative to the saga's start. */
 export function printSagaTimeline(saga: SagaDetailsView): string[] {
   const head = alignColumns([
-    ['saga', saga.name],
+    [saga.isJob ? 'job' : 'saga', saga.name],
     ['id', saga.id],
+    ...(saga.key === null ? [] : [['key', saga.key]]),
     ['state', `${saga.state}${saga.cancelRequested && saga.endedAtMs === null ? ' (cancel requested)' : ''}`],
     ['started', new Date(saga.startedAtMs).toISOString()],
     ...(saga.endedAtMs === null ? [] : [['ended', `${new Date(saga.endedAtMs).toISOString()}`]]),
@@ -32,7 +33,7 @@ export function printSagaTimeline(saga: SagaDetailsView): string[] {
   const lines = saga.timeline.map((row) => [
     `+${printAge(Math.max(0, row.beganAtMs - saga.startedAtMs))}`,
     markOf(row),
-    `${'  '.repeat(Math.max(0, row.step.split('/').length - 1))}${describeCall(row)}`,
+    `${'  '.repeat(Math.max(0, row.step.split('/').length - 1))}${describeCall(row, saga.isJob)}`,
   ])
   const waiting = saga.signals
     .filter((s) => !s.received)
@@ -48,10 +49,10 @@ function markOf({ kind, status }: TimelineEntry): string {
   return MARKS[kind] ?? (status === 'done' || status === 'confirmed' ? '✓' : '·')
 }
 
-function describeCall(call: TimelineEntry): string {
+function describeCall(call: TimelineEntry, isJob: boolean): string {
   const { kind, step, status, result, attempts, dueAtMs, settledAtMs } = call
   const error = call.error ?? 'no reason is recorded'
-  if (kind === 'compensate') return `compensates: ${error}`
+  if (kind === 'compensate') return `${isJob ? 'ends' : 'compensates'}: ${error}`
   if (kind === 'confirm') return 'confirms its reservations'
   const name = `${step.slice(step.lastIndexOf('/') + 1)}${kind === 'step' ? '' : ` (${kind})`}`
   const value = result?.text ? ` → ${truncateToLine(result.text)}` : ''

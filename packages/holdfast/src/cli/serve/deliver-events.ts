@@ -37,7 +37,7 @@ export function defineDelivery(
     } catch (error) {
       if (!isHoldfastError(error, 'STEP_UNANSWERED')) throw error
       if (isHoldfastError(error.cause, 'HANDLER_MISSING')) throw error.cause
-      throw new DeliveryError(error.details.reason, error.details.isUnavailable, error.cause)
+      throw new DeliveryError(error.details, error.cause)
     }
   }
   const consumer = {
@@ -56,12 +56,17 @@ export function defineDelivery(
   return { [WORK]: { owner: hf[INTERNALS], consumer } }
 }
 
-class DeliveryError extends Error {
-  readonly details: { readonly isUnavailable: boolean }
+type Unanswered = Pick<
+  HoldfastError<'STEP_UNANSWERED'>['details'],
+  'reason' | 'isUnavailable' | 'retryAfterMs'
+>
 
-  constructor(message: string, isUnavailable: boolean, cause?: unknown) {
-    super(message, cause === undefined ? {} : { cause })
-    this.details = { isUnavailable }
+class DeliveryError extends Error {
+  readonly details: Omit<Unanswered, 'reason'>
+
+  constructor({ reason, isUnavailable, retryAfterMs }: Unanswered, cause?: unknown) {
+    super(reason, cause === undefined ? {} : { cause })
+    this.details = { isUnavailable, retryAfterMs }
   }
 }
 

@@ -84,8 +84,8 @@ function printGaveUp(groups: Status['gaveUp'], store: string): string[] {
   return [
     ...groups
       .slice(0, GROUPS_SHOWN)
-      .flatMap(({ kind, name, cause, reason, count, oldestAgeMs }) => [
-        `GAVE UP: ${plural(count.value, kind === 'sagas' ? 'saga' : 'dead letter')} of "${name}", the oldest ${printAge(oldestAgeMs)} old`,
+      .flatMap(({ kind, isJob, name, cause, reason, count, oldestAgeMs }) => [
+        `GAVE UP: ${plural(count.value, isJob ? 'job' : kind === 'sagas' ? 'saga' : 'dead letter')} of "${name}", the oldest ${printAge(oldestAgeMs)} old`,
         `  ${truncateToLine(reason, 300)}`,
         `  after a fix: holdfast retry${store} --cause ${cause}`,
       ]),

@@ -534,6 +534,8 @@ export interface ErrorRecord extends ErrorCause {
   /** The step that failed. `reason` and `details` are then those of the step's error. */
   readonly step?: string
   readonly outcome?: Outcome
+  /** The delay that the error has asked for before a retry. */
+  readonly retryAfterMs?: number
   /** The wrapped errors, outermost first. */
   readonly causes?: readonly ErrorCause[]
 }
@@ -630,8 +632,8 @@ const causalityErrors = {
 const sagaErrors = {
   SAGA_FAILED: {
     outcome: 'not-applied',
-    message: (d: { readonly sagaId: string; readonly error: ErrorRecord }) =>
-      `saga "${d.sagaId}" failed and was compensated: ${d.error.headline}`,
+    message: (d: { readonly sagaId: string; readonly error: ErrorRecord; readonly isJob?: boolean }) =>
+      `${d.isJob ? 'job' : 'saga'} "${d.sagaId}" failed: ${d.error.headline}`,
     cause: 'The saga function threw `error` or timed out, and its completed steps were compensated.',
     remedy: 'Fix the cause, then run `holdfast sagas retry`.',
   },
@@ -645,11 +647,11 @@ const sagaErrors = {
   SAGA_TIMEOUT: {
     outcome: 'not-applied',
     message: (d: { readonly lastError: string | undefined }) =>
-      `the saga did not end within its timeoutMs${d.lastError === undefined ? '' : `; before that, ${d.lastError}`}`,
+      `it did not end within its time limit${d.lastError === undefined ? '' : `; before that, ${d.lastError}`}`,
     cause:
-      'The time limit of a saga has passed. Time spent waiting counts. `result` reports this as the error of SAGA_FAILED.',
+      'The `timeoutMs` of a saga or the `totalTimeoutMs` of a job has passed. Time spent waiting counts. `result` reports this as the error of SAGA_FAILED.',
     remedy:
-      'Fix the last error, or raise `timeoutMs` or the limits that made it wait. Then run `holdfast sagas retry`.',
+      'Fix the last error, or raise that time or the limits that made it wait. Then run `holdfast sagas retry`.',
   },
   SAGA_STUCK: {
     outcome: 'unknown',

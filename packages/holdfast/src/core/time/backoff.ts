@@ -21,3 +21,15 @@ export function backoffMs(attempt: number, backoff: Backoff, clock: Pick<Clock, 
   const step = Math.min(backoff.maxDelayMs, backoff.initialDelayMs * 2 ** Math.min(attempt - 1, 30))
   return step / 2 + (step / 2) * clock.random()
 }
+
+/** The longest delay that a service can ask for: twelve hours. */
+export const RETRY_AFTER_MAX_MS = 43_200_000
+
+/**
+ * Returns the delay that an error asks for in its `retryAfterMs`, or 0. It wins over a shorter back-off, whatever
+ * `maxDelayMs` is.
+ */
+export function askedDelayMs(error: unknown): number {
+  const { retryAfterMs = Object(error).details?.retryAfterMs } = Object(error)
+  return typeof retryAfterMs === 'number' && retryAfterMs > 0 ? Math.min(retryAfterMs, RETRY_AFTER_MAX_MS) : 0
+}

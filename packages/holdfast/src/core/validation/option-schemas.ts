@@ -9,10 +9,11 @@
  * const { ttlMs, signal } = resolveOptions('locks.acquire', AcquireOptions, given)
  * ```
  */
+import { types } from 'node:util'
 import * as v from 'valibot'
 import { consoleLog, type Logger, toLog } from '../diagnostics/log.ts'
 import { HoldfastError } from '../errors/errors.ts'
-import type { Clock } from '../time/clock.ts'
+import { type Clock, systemClock } from '../time/clock.ts'
 import { show } from './arguments.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: the entries have different types
@@ -128,6 +129,21 @@ export function durationMs({
   return valueThat<number>(
     `a number of milliseconds ${range}`,
     (value) => typeof value === 'number' && (min === undefined ? value > 0 : value >= min) && value <= max,
+  )
+}
+
+/**
+ * How long to wait: milliseconds, or the instant at which the wait ends. It is often computed from data, so a negative
+ * number or an instant in the past is valid, and means now.
+ */
+export function delay(maxMs: number) {
+  const isValid = (value: unknown): boolean => {
+    const ms = types.isDate(value) ? value.getTime() - systemClock.now() : value
+    return Number.isFinite(ms) && (ms as number) <= maxMs
+  }
+  return v.pipe(
+    valueThat<number | Date>(`a Date or a number of milliseconds, at most ${maxMs} ms from now`, isValid),
+    v.transform((value) => (typeof value === 'number' ? Math.max(0, value) : value)),
   )
 }
 

@@ -2,23 +2,47 @@ import * as v from 'valibot'
 import type { Backoff } from '../time/backoff.ts'
 import { count, durationMs, type EntriesOf, isAtMost } from './option-schemas.ts'
 
-/** The `retry` option, which has this shape everywhere. */
+/**
+ * The `retry` option, which has this shape everywhere. A given delay is never changed. If it conflicts with the
+ * default of the other delay, that default gives way.
+ */
 export interface RetryOptions extends Backoff {
   /** The number of attempts, including the first. After the last one, a message becomes a dead letter. */
   readonly maxAttempts: number
 }
 
-/** Returns the schema of a `retry` option. `attemptsLimit` is the largest valid value of `maxAttempts`. */
-export function retryOption({ defaults, attemptsLimit }: { defaults: RetryOptions; attemptsLimit: number }) {
-  return v.optional(
+interface RetrySchemaOptions<More> {
+  readonly defaults: RetryOptions
+  /** The largest valid value of `maxAttempts`. */
+  readonly attemptsLimit: number
+  /** Further entries that only this caller has. */
+  readonly more?: More
+}
+
+/** Returns the schema of a `retry` option. */
+export function retryOption<More extends v.ObjectEntries = Record<never, never>>({
+  defaults,
+  attemptsLimit,
+  more,
+}: RetrySchemaOptions<More>) {
+  const entries = {
+    maxAttempts: v.optional(count(1, attemptsLimit), defaults.maxAttempts),
+    initialDelayMs: v.optional(durationMs()),
+    maxDelayMs: v.optional(durationMs()),
+  } satisfies EntriesOf<RetryOptions>
+  const schema = v.optional(
     v.pipe(
-      v.object({
-        maxAttempts: v.optional(count(1, attemptsLimit), defaults.maxAttempts),
-        initialDelayMs: v.optional(durationMs(), defaults.initialDelayMs),
-        maxDelayMs: v.optional(durationMs(), defaults.maxDelayMs),
-      } satisfies EntriesOf<RetryOptions>),
+      v.object({ ...entries, ...more }),
       isAtMost('initialDelayMs', 'maxDelayMs'),
+      v.transform(({ initialDelayMs, maxDelayMs, ...others }) => ({
+        ...others,
+        initialDelayMs: initialDelayMs ?? Math.min(defaults.initialDelayMs, maxDelayMs ?? Infinity),
+        maxDelayMs: maxDelayMs ?? Math.max(defaults.maxDelayMs, initialDelayMs ?? 0),
+      })),
     ),
     {},
   )
+  type Given = { [Name in keyof RetryOptions]?: number | undefined }
+  type Resolved = RetryOptions & v.InferOutput<v.ObjectSchema<More, undefined>>
+  return schema as unknown as v.OptionalSchema<v.GenericSchema<Given, Resolved>, Given>
 }

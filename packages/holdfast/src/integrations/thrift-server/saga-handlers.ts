@@ -72,7 +72,8 @@ export function sagaHandlers(store: Store, sagas: readonly AnySaga[]): MethodHan
         checkArguments('startSaga', isName('id', id, SAGA_ID_LENGTH_MAX))
       const timeoutMs = limit === undefined ? undefined : Number(limit)
       checkArguments('startSaga', timeoutMs === undefined || isCount('timeoutMs', timeoutMs, 1, TEN_YEARS_MS))
-      return startAlone(store, saga as AnySaga, parseOptionalJson('input', inputJson), { id, timeoutMs })
+      const input = parseOptionalJson('input', inputJson)
+      return (await startAlone(store, saga as AnySaga, input, { id, timeoutMs })).id
     }),
     handler(readSaga, async ({ id, waitTimeoutMs = 0 }, signal) => {
       checkArguments('readSaga', isCount('waitTimeoutMs', waitTimeoutMs, 0, DURATION_MAX_MS))

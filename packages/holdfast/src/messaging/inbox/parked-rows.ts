@@ -142,6 +142,8 @@ export interface StoredKeyQueue {
   readonly last: string | number | bigint
   /** The time until the next attempt. Negative if the attempt is overdue. */
   readonly wait_ms: SqlValue
+  /** 1 if the last error has asked for the delay, which can then exceed `maxDelayMs`. */
+  readonly is_asked: SqlValue
 }
 
 /**
@@ -150,7 +152,8 @@ export interface StoredKeyQueue {
  */
 export function readKeyQueues(tx: Transaction, place: ParkingPlace): Promise<StoredKeyQueue[]> {
   return tx.query<StoredKeyQueue>(
-    sql`select key_queue, max(sequence) as last, max(due_at_ms) - ${tx.store.dialect.nowMs} as wait_ms
+    sql`select key_queue, max(sequence) as last, max(due_at_ms) - ${tx.store.dialect.nowMs} as wait_ms,
+        max(case when error like '%"retryAfterMs":%' then 1 else 0 end) as is_asked
       from ${tx.store.table('inbox_parked')} where ${matchesPartition(place)} group by key_queue`,
   )
 }

@@ -25,6 +25,7 @@
 
 import { setMaxListeners } from 'node:events'
 import { orAbort } from '../../core/time/abort.ts'
+import { RETRY_AFTER_MAX_MS } from '../../core/time/backoff.ts'
 import { deferred } from '../../core/time/deferred.ts'
 import { type Alarm, after } from '../../core/time/timer.ts'
 import type { LeaseEpoch } from '../../primitives/idempotency/record.ts'
@@ -130,9 +131,10 @@ export class Parking {
     stored: readonly StoredKeyQueue[],
     { hasCrashed, wasUsed }: { hasCrashed: boolean; wasUsed: boolean },
   ): void {
-    for (const { key_queue: keyQueue, last, wait_ms } of stored) {
+    for (const { key_queue: keyQueue, last, wait_ms, is_asked } of stored) {
       if (BigInt(last) > this.#sequence) this.#sequence = BigInt(last)
-      const waitMs = Math.min(Math.max(0, Number(wait_ms)), this.#options.maxWaitMs)
+      const maxWaitMs = Math.max(this.#options.maxWaitMs, Number(is_asked) * RETRY_AFTER_MAX_MS)
+      const waitMs = Math.min(Math.max(0, Number(wait_ms)), maxWaitMs)
       this.#open({ name: keyQueue, isSuspect: hasCrashed, added: 0 }, waitMs)
     }
     if (wasUsed) this.#check ??= this.#checkLater(0)

@@ -1,6 +1,7 @@
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { errorJson } from '../../core/error-record.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { askedDelayMs } from '../../core/time/backoff.ts'
 import { blame, type Evidence, LOSSES_MAX } from '../../primitives/callback/blame.ts'
 import type { Activity, Life } from '../../primitives/worker/background.ts'
 import type { Store, Transaction } from '../../store/store.ts'
@@ -160,7 +161,7 @@ export class HandlerRunner {
     if (isHoldfastError(error, 'HANDLER_MISSING'))
       return { ...this.#wait(source, work, error), kind, isShortOutage: false }
     if (isInvalid || work.attempt >= retry.maxAttempts) return this.#storeDeadLetter(source, work, error)
-    const waitMs = this.#life.pauseMs(work.attempt, retry)
+    const waitMs = Math.max(this.#life.pauseMs(work.attempt, retry), askedDelayMs(error))
     this.#report(source, work, error)
     this.#totals.retries += 1
     Object.assign(work, {
@@ -217,10 +218,11 @@ export class HandlerRunner {
     work.storeFailures += 1
     work.error = errorJson(error)
     this.#report(source, work, error)
+    const askedMs = askedDelayMs(error)
     return {
       kind: 'wait',
-      waitMs: this.#life.pauseMs(work.storeFailures, retry),
-      isShortOutage: work.storeFailures < PARK_FROM_STORE_FAILURES,
+      waitMs: Math.max(this.#life.pauseMs(work.storeFailures, retry), askedMs),
+      isShortOutage: work.storeFailures < PARK_FROM_STORE_FAILURES && askedMs === 0,
     }
   }
 

@@ -22,10 +22,10 @@ export interface OutboundMessage {
   /** Consumers drop duplicates by this id. Default: a random UUID. */
   readonly id?: string | undefined
   /**
-   * Delays delivery by this time, on the store's clock. Later messages of the key can overtake a delayed
+   * Delays delivery by this time or until this instant, on the store's clock. Later messages of the key can overtake a delayed
    * message. Default 0.
    */
-  readonly delayMs?: number | undefined
+  readonly delayMs?: number | Date | undefined
 }
 
 /** A payload that its topic has already checked and encoded, with the topic's `order`. */
@@ -49,7 +49,9 @@ export interface OutboxRow {
   readonly key: string | null
   readonly payload: string
   readonly headers: string | null
+  /** Above 0 if the message is delayed. It is due after this time, unless `dueAtMs` is set. */
   readonly delayMs: number
+  readonly dueAtMs: number | null
   /** The id of the advisory lock for the key. Set only if the topic has `order: 'commit'`. */
   readonly lockId: bigint | undefined
 }
@@ -72,7 +74,9 @@ export function prepareMessage(options: OutboxOptions, message: OutboundMessage)
     payload:
       encoded?.json ?? withExponents(encodeJson(`payload of "${topic}"`, payload, options.maxPayloadBytes)),
     headers: headers === undefined ? null : encodeHeaders(topic, headers),
-    delayMs: Math.ceil(delayMs),
+    // Only the store's clock knows whether an instant has passed.
+    delayMs: typeof delayMs === 'number' ? Math.ceil(delayMs) : 1,
+    dueAtMs: typeof delayMs === 'number' ? null : delayMs.getTime(),
     lockId: key !== null && encoded?.order === 'commit' ? lockIdOf(options.name, key) : undefined,
   }
 }

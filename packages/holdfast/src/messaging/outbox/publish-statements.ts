@@ -54,10 +54,11 @@ export function insertLater(store: Store, name: string, rows: readonly OutboxRow
   const columns = sql.names(MESSAGE_COLUMNS)
   const values = dialect.rowsAs(
     'm',
-    [...MESSAGE_COLUMNS, { name: 'delay_ms', type: 'bigint' }],
-    rows.map((row) => [...toValues(name)(row), row.delayMs]),
+    [...MESSAGE_COLUMNS, { name: 'delay_ms', type: 'bigint' }, { name: 'instant_ms', type: 'bigint' }],
+    rows.map((row) => [...toValues(name)(row), row.delayMs, row.dueAtMs]),
   )
-  return sql`insert into ${store.table('outbox_later')} (${columns}, due_at_ms) select ${columns}, ${dialect.nowMs} + delay_ms from ${values}`
+  return sql`insert into ${store.table('outbox_later')} (${columns}, due_at_ms) select ${columns},
+    ${dialect.greatest}(${dialect.nowMs}, coalesce(instant_ms, ${dialect.nowMs} + delay_ms)) from ${values}`
 }
 
 function readyValues(name: string, row: OutboxRow): (string | number | null)[] {

@@ -21,10 +21,14 @@ import type { Guard } from './journal/journal-statements.ts'
 /** A saga definition, as the engine needs it: a named durable function and its checked options. */
 export interface AnySaga {
   readonly name: string
+  /** What operators call it. */
+  readonly kind: 'saga' | 'job'
   readonly options: ResolvedSagaOptions
   /** True if the definition has a concurrency or rate limit. */
   readonly isLimited: boolean
   readonly hooks?: SagaHooks
+  /** Runs durably before the saga ends as `failed`. See execution/failure-callback.ts. */
+  readonly onFailure?: ((error: Error, input: unknown, context: AttemptContext) => unknown) | undefined
   // biome-ignore lint/suspicious/noExplicitAny: sagas of any input
   readonly code: (s: SagaContext, input: any) => Promise<unknown>
 }
@@ -34,7 +38,9 @@ export interface ResolvedSagaOptions {
   readonly timeoutMs?: number | undefined
   readonly schema?: StandardSchemaV1<unknown, unknown> | undefined
   readonly concurrency?: number | undefined
+  readonly concurrencyPerWorker?: number | undefined
   readonly key?: ((input: never) => string) | undefined
+  readonly uniqueKey?: ((input: never) => string) | undefined
   readonly concurrencyPerKey?: number | undefined
   readonly rate?: { readonly limit: number; readonly perMs: number } | undefined
   readonly debounce?:
@@ -47,12 +53,18 @@ export interface ResolvedSagaOptions {
 }
 
 export interface StartOptions {
-  /** Names the saga and makes its start idempotent. At most 380 characters. Default: a random id. */
+  /**
+   * Names the saga and makes its start idempotent, until the saga is deleted or is cancelled before it has begun.
+   * At most 380 characters. Default: a random id.
+   */
   readonly id?: string
   /** Sagas with a higher priority begin first if several wait. From 0 (the default) to 1,000. */
   readonly priority?: number
-  /** Delays the start. Signals that arrive in the meantime do not shorten the delay. Default 0. */
-  readonly delayMs?: number
+  /**
+   * Delays the start by this time or until this instant, on the database's clock. The past means now. Signals do not
+   * shorten the delay. Default 0.
+   */
+  readonly delayMs?: number | Date
   /** Overrides the `timeoutMs` of the saga's definition. Default: that of the definition. */
   readonly timeoutMs?: number
 }
@@ -78,11 +90,17 @@ export interface StepOptions<Input, Result> {
    * the background. Default false.
    */
   readonly compensateLater?: boolean
-  /** How a failed attempt is retried. Default: 5 attempts, with delays from 200 ms to 30 s. */
+  /**
+   * How a failed attempt is retried. Default: delays from 200 ms to 30 s. A plain step or a pivot has 12 attempts, which
+   * outlast a minute. A transaction has 5.
+   */
   readonly retry?: RetryPolicy
   /** How a failed compensation is retried. Default: 1,000 attempts, with delays from 200 ms to 30 s. */
   readonly compensateRetry?: RetryPolicy
-  /** The time limit per attempt (default 60,000). A timeout has an unknown outcome and causes a retry. */
+  /**
+   * The time limit per attempt. A timeout has an unknown outcome and causes a retry. Default: 900,000 (15 minutes) for
+   * a plain step or a pivot, and 60,000 for a transaction.
+   */
   readonly timeoutMs?: number
 }
 
@@ -160,11 +178,11 @@ export interface Tcc<Tried> {
   readonly cancel: (context: CompensationContext<undefined, Tried>) => unknown
   /** As for `s.step`. Default false. */
   readonly compensateLater?: boolean
-  /** How a failed `try` is retried. Default: 5 attempts. */
+  /** How a failed `try` is retried. Default: 12 attempts. */
   readonly retry?: RetryPolicy
   /** How a failed `confirm` or `cancel` is retried. Default: 1,000 attempts. */
   readonly compensateRetry?: RetryPolicy
-  /** The time limit per attempt. Default 60,000. */
+  /** The time limit per attempt. Default 900,000. */
   readonly timeoutMs?: number
 }
 
@@ -239,8 +257,8 @@ export interface MessageOptions<Reply, Events extends Schemas> {
 }
 
 export interface ReceiveOptions<Payload> {
-  /** The wait fails with WAIT_TIMEOUT after this time. Default: no limit. */
-  readonly timeoutMs?: number
+  /** The wait fails with WAIT_TIMEOUT after this time, or at this instant. The past means now. Default: no limit. */
+  readonly timeoutMs?: number | Date
   /** Validates the payload, and determines its type. Default: no validation. */
   readonly schema?: StandardSchemaV1<unknown, Payload>
 }
@@ -275,13 +293,14 @@ interface Common<Self> {
    */
   id(): string
   /**
-   * Sleeps for up to 100 years. A long sleep parks the saga.
+   * Sleeps for this many milliseconds or until this instant, up to 100 years. The past means now. A long sleep parks
+   * the saga.
    * @example
    * ```ts
    * await s.sleep('cool off', 15 * 60_000)
    * ```
    */
-  sleep(name: string, ms: number): Promise<void>
+  sleep(name: string, delay: number | Date): Promise<void>
   /**
    * Waits for `handle.signal(name, payload)`; each signal is received once, in order. A signal that does not
    * fit `schema` is set aside for an operator to see, and the wait continues.

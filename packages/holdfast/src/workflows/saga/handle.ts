@@ -30,17 +30,19 @@ export interface SagaHandle<Output = unknown, Tx = AnyTransaction> {
    */
   result(options?: { readonly signal?: AbortSignal }): Promise<Output>
   /**
-   * Returns the current state, without waiting for the saga.
+   * Returns the current state, without waiting for the saga. It is `waiting` during the delay of a start, and for a job
+   * until a worker has begun it.
    * @throws SAGA_NOT_FOUND if the saga does not exist
    * @example
    * ```ts
    * const isStuck = (await checkout.get(`checkout-${order.id}`).state()) === 'stuck'
    * ```
    */
-  state(): Promise<SagaState>
+  state(): Promise<SagaState | 'waiting'>
   /**
    * Makes the saga stop and compensate. Returns false, and does nothing, if the saga has ended or reached its point
    * of no return: it has begun its pivot or a confirmation. After true, the saga neither begins its pivot nor completes.
+   * A saga that has not begun ends at once, and its id is free: `cancel` and `start` in one transaction move it.
    *
    * With `tx`, the request counts from the commit. While `tx` is open, the saga can still pass that point, although
    * the call has returned true. So write "cancelled" to your own tables in a compensation, and not in `tx`.
@@ -66,6 +68,12 @@ export interface SagaHandle<Output = unknown, Tx = AnyTransaction> {
   ): Promise<boolean>
 }
 
+/** The result of a start. */
+export interface StartedHandle<Output = unknown, Tx = AnyTransaction> extends SagaHandle<Output, Tx> {
+  /** False if the start has created nothing, because a saga already has its `id`, its `uniqueKey` or its debounce key. */
+  readonly isNew: boolean
+}
+
 const transaction = v.optional(valueThat<AnyTransaction>('a transaction', (tx) => Object(tx) === tx))
 const ResultOptions = v.object({ signal: v.optional(abortSignal) })
 const CancelOptions = v.object({ tx: transaction })
@@ -75,7 +83,7 @@ const SignalOptions = v.object({ id: v.optional(storedName(400)), tx: transactio
 export function sagaHandle<Output>(
   store: Store,
   id: string,
-  of?: { readonly name: string; readonly isStarted: boolean },
+  of?: { readonly name: string; readonly isJob?: boolean; readonly isStarted: boolean },
 ): SagaHandle<Output> {
   /** Runs a change in the `given` transaction or a new transaction. Wakes local runners after the commit. */
   function change(
@@ -108,11 +116,13 @@ export function sagaHandle<Output>(
       return outputOrThrow<Output>(
         id,
         await awaitResult(store, id, signal, of?.isStarted ? undefined : of?.name),
+        of?.isJob,
       )
     },
     async state() {
-      const [row] = await store.read<{ state: SagaState }>(
-        sql`select state from ${store.table('saga')} where ${isSaga(id, of?.name)}`,
+      const [row] = await store.read<{ state: SagaState | 'waiting' }>(
+        sql`select case when state = 'running' and begun = 0 and (kind = 'job' or due_at_ms > ${store.dialect.nowMs})
+          then 'waiting' else state end as state from ${store.table('saga')} where ${isSaga(id, of?.name)}`,
       )
       if (row === undefined) throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
       return row.state
@@ -143,7 +153,7 @@ export function sagaHandle<Output>(
   }
 }
 
-function outputOrThrow<Output>(id: string, { state, output, reason }: SagaEnd): Output {
+function outputOrThrow<Output>(id: string, { state, output, reason }: SagaEnd, isJob = false): Output {
   if (reason === ERASED_REASON) throw new HoldfastError('DATA_ERASED', { subject: `saga "${id}"` })
   if (state === 'completed') return decodeResult(output) as Output
   const error = parseError(reason ?? '')
@@ -156,5 +166,5 @@ function outputOrThrow<Output>(id: string, { state, output, reason }: SagaEnd): 
       sagaId: id,
       reason: error.during === undefined ? error.message : error.headline,
     })
-  throw new HoldfastError('SAGA_FAILED', { sagaId: id, error })
+  throw new HoldfastError('SAGA_FAILED', { sagaId: id, error, ...(isJob && { isJob }) })
 }

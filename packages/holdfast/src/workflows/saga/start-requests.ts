@@ -23,8 +23,7 @@ import { runSteps } from '../../store/transaction/steps.ts'
 import type { AnySaga } from './definition.ts'
 import { encodeRefusedStart, type RefusedStart } from './journal/refused-start.ts'
 import type { NewSaga } from './journal/rows.ts'
-import { insertUnlessTaken } from './journal/start-statements.ts'
-import { newSaga, prepareStart, startSteps } from './start.ts'
+import { newSaga, prepareStart, startManySteps, startSteps } from './start.ts'
 
 interface Route {
   /** Has the requests. */
@@ -65,7 +64,7 @@ export async function startRequested(route: Route, saga: AnySaga, signal?: Abort
     const starts = await Promise.all(requests.map((request) => prepare(route.target, saga, request)))
     for (const { request, row } of starts) if (failures.has(subjectOf(row))) heldBack.push(request.requestId)
     const open = starts.filter(({ row }) => !failures.has(subjectOf(row)))
-    const isDone = saga.options.debounce === undefined && (await startTogether(route, saga, open, signal))
+    const isDone = saga.options.debounce === undefined && (await startTogether(route, open, signal))
     const failed = isDone ? undefined : await startSingly(route, saga, open, signal)
     if (failed !== undefined) failures.set(subjectOf(failed.row), failed.error)
     hasMore = failed !== undefined || requests.length === BATCH_MAX
@@ -94,7 +93,7 @@ export async function checkRequest(
   saga: AnySaga,
   { json, options }: Pick<StartRequest, 'json' | 'options'>,
 ): Promise<NewSaga> {
-  const input = parseOptionalJson(`input of saga "${saga.name}"`, json ?? undefined)
+  const input = parseOptionalJson(`input of ${saga.kind} "${saga.name}"`, json ?? undefined)
   // The async context of this worker says nothing about the caller.
   return prepareStart(store, saga, input, { ...options, hasContext: false })
 }
@@ -118,22 +117,25 @@ function refusedRow(saga: AnySaga, id: string, request: StartRequest, takenId?: 
   return { ...row, flowKey: null, startedAtMs: requestedAtMs, timeoutMs: limitMs }
 }
 
-function subjectOf({ id, debounce }: NewSaga): string {
-  return debounce === undefined ? `id ${id}` : `key ${debounce.key}`
+function subjectOf({ id, debounce, uniqueKey }: NewSaga): string {
+  const key = debounce?.key ?? uniqueKey
+  return key === null ? `id ${id}` : `key ${key}`
 }
 
 /** Starts all sagas or none. Returns false if one of them may have caused a failure. */
 async function startTogether(
   route: Route,
-  saga: AnySaga,
   starts: readonly PreparedStart[],
   signal?: AbortSignal,
 ): Promise<boolean> {
   try {
     await takeRequests(route, starts, signal, async (tx, taken) => {
-      const firstOfId = new Map(taken.toReversed().map(({ row }) => [row.id, row]))
-      const inserted = await insertUnlessTaken(tx, [...firstOfId.values()].reverse())
-      for (const start of taken) if (!inserted.includes(start.row)) await startOne(tx, saga, start)
+      await runSteps(
+        startManySteps(
+          tx,
+          taken.map(({ row }) => row),
+        ),
+      )
     })
     return true
   } catch (error) {

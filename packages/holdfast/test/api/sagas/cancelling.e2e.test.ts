@@ -134,7 +134,7 @@ describe.each(storeKinds)('a time-out on %s', (kind) => {
     await advance(worker, 1_300_000)
     expect([sent, errors.length]).toEqual([5, 15])
     expect((await admin.gaveUp())?.groups).toMatchObject([
-      { count: { value: 15 }, reason: expect.stringContaining('timeoutMs') },
+      { count: { value: 15 }, reason: expect.stringContaining('time limit') },
     ])
     expect((await holdfast(['status', '--max-stuck', '0', '--max-dead', '0', '--store', url])).code).toBe(1)
     expect((await admin.run({ action: 'sagas.retry', filter: { all: true } }, ANN)).ids).toHaveLength(15)
@@ -159,7 +159,7 @@ describe.each(storeKinds)('a time-out on %s', (kind) => {
       code: 'SAGA_FAILED',
       details: { error: { code: 'SAGA_TIMEOUT', causes: [{ message: 'no route' }] } },
     })
-    expect((await admin.saga('a'))?.why).toMatch(/timeoutMs.*"send".*no route/)
+    expect((await admin.saga('a'))?.why).toMatch(/time limit.*"send".*no route/)
     isDown = false
     await admin.run({ action: 'sagas.retry', filter: { all: true } }, ANN)
     await worker.drain()

@@ -71,7 +71,7 @@ describe.each(inThisRun(storeKinds))('the order of events on %s', (kind) => {
     // Stretch the times, so that they pass only with `advance`.
     const stretched = (s: SagaContext): SagaContext => ({
       ...s,
-      sleep: (name, ms) => s.sleep(name, ms * 1_000),
+      sleep: (name, ms) => s.sleep(name, Number(ms) * 1_000),
       receive: (name, options) =>
         s.receive(name, options && { timeoutMs: Number(options.timeoutMs) * 1_000 }),
       race: (name, branches) =>

@@ -133,7 +133,7 @@ async function findFamily(
     ...(id === undefined ? [] : await readSagas(tx, sql`${id} in (id, parent_id)`)),
     ...(key === undefined
       ? []
-      : await readSagas(tx, sql`${key} in (saga_key, debounce_key, former_debounce_key)`)),
+      : await readSagas(tx, sql`${key} in (saga_key, debounce_key, unique_key, former_key)`)),
   ]
   while (found.length > 0) {
     for (const saga of found) family.set(saga.id, saga)

@@ -26,7 +26,7 @@ export interface EraseFilter {
   readonly topic?: string | undefined
   /** This saga with its children, commands and replies, and the results of its steps in this database. */
   readonly sagaId?: string | undefined
-  /** Does the same for each saga whose option `key` or `debounce.key` has returned this. */
+  /** Does the same for each saga whose option `key`, `uniqueKey` or `debounce.key` has returned this. */
   readonly sagaKey?: string | undefined
   /** The results of `once` and `idempotent` in this scope. */
   readonly onceScope?: string | undefined

@@ -32,6 +32,8 @@ export type SagaAction =
 export interface SagaSelection {
   readonly ids?: readonly string[]
   readonly name?: string
+  /** The result of the definition's `key`. Without that option, its `uniqueKey` or `debounce.key`. */
+  readonly key?: string
   readonly state?: SagaStateName
   readonly waitsFor?: SagaWait
   /** A value of `FailureGroup.cause`. */
@@ -56,6 +58,10 @@ export interface SagaGroup {
 export interface SagaSummary {
   readonly id: string
   readonly name: string
+  /** True if it was defined with `hf.job`. */
+  readonly isJob: boolean
+  /** See `SagaSelection.key`. */
+  readonly key: string | null
   readonly state: SagaStateName
   readonly waitsFor: SagaWait | null
   /** One sentence that explains the state of the saga. */

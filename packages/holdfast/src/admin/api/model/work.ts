@@ -6,6 +6,8 @@ import type { Count } from './lists.ts'
  */
 export interface FailureGroup {
   readonly kind: 'dead-letters' | 'sagas'
+  /** True if the sagas were defined with `hf.job`. */
+  readonly isJob: boolean
   /** The topic, or the name of the saga. */
   readonly name: string
   /** A short hash of the names and codes of the error. Filters accept it. */

@@ -9,6 +9,7 @@ export const FAILURES = {
   'dead-letters': {
     part: 'dead-letter',
     error: sql`coalesce(error, reason)`,
+    definition: sql`null`,
     grouping: {
       table: 'dead_letter',
       columns: ['topic', 'cause'],
@@ -19,6 +20,7 @@ export const FAILURES = {
   sagas: {
     part: 'saga',
     error: sql`reason`,
+    definition: sql`kind`,
     grouping: {
       table: 'saga',
       columns: ['name', 'cause'],
@@ -54,30 +56,32 @@ export async function groupFailures(
   kind: FailureGroup['kind'],
 ): Promise<Groups<FailureGroup>> {
   const { store } = reader
-  const { error, grouping }: { error: Sql; grouping: Grouping<string> } = FAILURES[kind]
+  const { error, definition, grouping }: { error: Sql; definition: Sql; grouping: Grouping<string> } =
+    FAILURES[kind]
   const { table, columns, partial, order } = grouping
   const [lead] = columns as [string]
   const { groups, hasMore } = await countGroups(reader, grouping)
   const keys = groups.map(({ key }) => key)
   // BETWEEN keeps `cause` in ORDER BY, so that the planner uses the index of the groups.
-  const newest =
+  const ofNewest = (column: Sql) => sql`(select ${column} from ${store.table(table)} as t
+    where ${allOf(partial, isSame(lead))} and t.cause between g.cause and g.cause
+    order by t.cause desc, ${sql.raw(`t.${order}`)} desc limit 1)`
+  const rows =
     keys.length === 0
       ? []
-      : await store.read<{ place: number; error: string | null }>(
-          sql`select place, (select ${error} from ${store.table(table)} as t
-              where ${allOf(partial, isSame(lead))} and t.cause between g.cause and g.cause
-              order by t.cause desc, ${sql.raw(`t.${order}`)} desc limit 1) as error
-            from ${keyRows(reader, columns, keys)}`,
+      : await store.read<{ place: number; error: string | null; definition: string | null }>(
+          sql`select place, ${ofNewest(error)} as error, ${ofNewest(definition)} as definition from ${keyRows(reader, columns, keys)}`,
         )
-  const errors = new Map(newest.map((row) => [Number(row.place), row.error]))
+  const newest = new Map(rows.map((row) => [Number(row.place), row]))
   return {
     groups: groups.map(({ key, count, oldestAgeMs }, place) => {
       const [name, cause] = [key[lead] as string, key.cause as string]
       return {
         kind,
+        isJob: newest.get(place)?.definition === 'job',
         name,
         cause,
-        reason: toReason(reader, errors.get(place) ?? '', name),
+        reason: toReason(reader, newest.get(place)?.error ?? '', name),
         count,
         oldestAgeMs,
       }

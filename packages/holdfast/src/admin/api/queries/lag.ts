@@ -230,9 +230,10 @@ async function ofSagas(reader: BoundedReader): Promise<Lag[]> {
     reader,
     found.map(({ id }) => id),
   )
-  return summaries.map(({ id, name, why }) => {
+  return summaries.map(({ id, name, why, isJob }) => {
     const { sinceMs } = found.find((saga) => saga.id === id) as WaitingSaga
     return lagOf('saga', name, nowMs - sinceMs, why, {
+      ...(isJob && { subject: `job "${name}"` }),
       sagaId: id,
       isFailing: failing.some((saga) => saga.id === id),
     })

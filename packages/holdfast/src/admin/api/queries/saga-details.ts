@@ -88,7 +88,9 @@ export async function readSagaDetails(reader: BoundedReader, id: string): Promis
           status: isStuck ? 'failing' : callStatus(call, summary.endedAtMs ?? reader.nowMs),
           attempts: Number(call.attempts),
           error: reasonOf(
-            isStuck ? row.reason : cause?.error ? JSON.stringify(cause.error) : (call.failure ?? call.error),
+            isStuck
+              ? row.reason
+              : (call.failure ?? (cause?.error ? JSON.stringify(cause.error) : call.error)),
           ),
           beganAtMs: Number(call.began_at_ms),
           settledAtMs: numberOrNull(call.settled_at_ms),
@@ -115,7 +117,7 @@ export async function readSagaDetails(reader: BoundedReader, id: string): Promis
 }
 
 function actionsOf(
-  { state, waitsFor, cancelRequested, endedAtMs, parentId }: SagaSummary,
+  { state, waitsFor, cancelRequested, endedAtMs, parentId, isJob }: SagaSummary,
   row: DetailsRow,
   tree: JournalTree | undefined,
   awaitedSignals: readonly string[],
@@ -135,7 +137,7 @@ function actionsOf(
     'sagas.skip': isOpen('sagas.skip') || isRetrying,
     'sagas.compensate': isOpen('sagas.compensate'),
     // While the saga waits for a reply, offer this action only if a parallel branch waits for a signal.
-    'sagas.signal': state === 'running' && (waitsFor !== 'reply' || awaitedSignals.length > 0),
+    'sagas.signal': state === 'running' && !isJob && (waitsFor !== 'reply' || awaitedSignals.length > 0),
     'sagas.cancel': state === 'running' && !cancelRequested && Number(row.is_past_no_return) === 0,
     'sagas.abandon': endedAtMs === null,
     'sagas.purge': endedAtMs !== null,

@@ -112,13 +112,14 @@ export function listSagas(
 /** Returns the filter as an SQL condition on the table alias `s`. Ignores `olderThanMs` and `search`. */
 export function isSelected(
   { store }: Pick<BoundedReader, 'store'>,
-  { ids, name, state, cause, waitsFor }: SagaSelection,
+  { ids, name, key, state, cause, waitsFor }: SagaSelection,
   states?: readonly SagaStateName[],
 ): Sql {
   const status = sql`case when status like '%/step' and ${failureOf(store)} is not null then '/retry' else status end`
   return allOf(
     ids && store.dialect.isOneOf(sql`id`, 'text', ids),
     name !== undefined && sql`name = ${name}`,
+    key !== undefined && sql`saga_key = ${key}`,
     state && sql`state = ${state}`,
     cause !== undefined && sql`cause = ${cause}`,
     waitsFor && sql`${status} like ${`%/${waitsFor}`}`,
@@ -131,11 +132,11 @@ export async function scanSagas(
   filter: SagaSelection,
   states?: readonly SagaStateName[],
 ): Promise<Scan> {
-  const { olderThanMs, search, ids } = filter
+  const { olderThanMs, search, ids, key } = filter
   return {
     from: reader.store.table('saga'),
     time: 'started_at_ms',
-    ranges: (ids === undefined ? await findRanges(reader, filter, states) : undefined) ?? [
+    ranges: ((ids ?? key) === undefined ? await findRanges(reader, filter, states) : undefined) ?? [
       isSelected(reader, filter, states),
     ],
     untilMs: olderThanMs === undefined ? undefined : reader.nowMs - olderThanMs,

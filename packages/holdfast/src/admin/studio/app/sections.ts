@@ -3,7 +3,12 @@ export const SECTIONS = [
   { view: 'now', title: 'Now', key: 'n', icon: 'M1.5 8h3l2-5 3 10 2-5h3' },
   { view: 'outbox', title: 'Outbox and queue', key: 'o', icon: 'M2 9.5v4h12v-4M8 10V2.5M5 5.5l3-3 3 3' },
   { view: 'dead-letters', title: 'Dead letters', key: 'd', icon: 'M2 3.5h12v9H2zM2 4l6 5 6-5' },
-  { view: 'sagas', title: 'Sagas', key: 's', icon: 'M2 2h4v4H2zM10 10h4v4h-4zM4 6v4a2 2 0 0 0 2 2h4' },
+  {
+    view: 'sagas',
+    title: 'Sagas and jobs',
+    key: 's',
+    icon: 'M2 2h4v4H2zM10 10h4v4h-4zM4 6v4a2 2 0 0 0 2 2h4',
+  },
   {
     view: 'workers',
     title: 'Workers and schedules',

@@ -124,8 +124,10 @@ function approveRestart(plan: RetryPlan, accepted: readonly string[] = []): Deci
   }
   const warnings = repeats.map((step) => `"${step}" was not compensated, and may take effect a second time`)
   // An unfinished saga keeps its place before the newer sagas of its key.
-  if (saga.isDebounced && saga.hasEnded)
-    warnings.push('is debounced, but runs with its old input, and may overwrite the work of a newer start')
+  if (saga.isDeduplicated && saga.hasEnded)
+    warnings.push(
+      'is debounced or unique, but runs with its old input, and may overlap or overwrite the work of a newer start',
+    )
   return { warnings, apply: (tx) => restart(tx, plan) }
 }
 

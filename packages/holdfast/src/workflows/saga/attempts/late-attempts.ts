@@ -1,82 +1,78 @@
 /**
- * An attempt can keep running after its saga has left memory, for example after a lost lease. This file
- * tracks such attempts. If the saga resumes in the same process, it waits for the attempt before retrying.
+ * An attempt can outlive the wait for it: it ignores its abort signal after a time-out, a lost lease or a stop. This
+ * file remembers such *late* attempts for the whole process, because a `SagaRun` is discarded when its saga leaves memory.
+ *
+ * The retry loop uses them for two rules:
+ * - No attempt begins while an earlier one of the same call is running within its time limit.
+ * - A late success counts. If the call's compensation has begun, it is compensated again instead.
  */
 
 import { unref } from '../../../core/time/host-timers.ts'
 import type { CallRow } from '../journal/rows.ts'
 
+export interface Attempt {
+  /** See `attemptKey`. */
+  readonly key: string
+  readonly call: CallRow
+  /** The epoch of the saga when the attempt began. */
+  readonly epoch: bigint
+  /** The end of its time limit, on the monotonic clock. */
+  readonly limitAtMs: number
+  readonly running: Promise<unknown>
+  /** Set when the attempt has succeeded. */
+  success?: { readonly value: unknown }
+}
+
 /**
- * Identifies a call across runs. The position cannot be used: after the store has lost commits, concurrent
- * calls may be made in another order.
+ * Identifies one phase of a call across runs. The position cannot be used: after the store has lost commits,
+ * concurrent calls may be made in another order.
  */
-type CallIdentity = Pick<CallRow, 'kind' | 'step' | 'inputHash' | 'caller'>
+export function attemptKey(idempotencyKey: string, { kind, inputHash }: CallRow): string {
+  return `${idempotencyKey}/${kind}/${inputHash}`
+}
 
-const KEEP_MS = 600_000
+/** A late attempt, or its result, is forgotten after this time. */
+const REMEMBERED_MS = 86_400_000
 
-const attempts = new Map<string, Promise<unknown>>()
+const late = new Map<string, Set<Attempt>>()
 
-const keyOf = (identity: string, { kind, step, inputHash, caller }: CallIdentity): string =>
-  `${caller ?? identity}/${kind}/${inputHash}/${step}`
-
-function keepAttempt(identity: string, call: CallIdentity, attempt: Promise<unknown>): void {
-  const key = keyOf(identity, call)
-  attempts.set(key, attempt)
-  unref(
-    setTimeout(() => {
-      if (attempts.get(key) === attempt) attempts.delete(key)
-    }, KEEP_MS),
+/** Remembers the attempt until it fails, or until `forgetAttempt`. */
+export function rememberAttempt(attempt: Attempt): void {
+  late.set(attempt.key, (late.get(attempt.key) ?? new Set<Attempt>()).add(attempt))
+  const timer = unref(setTimeout(() => forgetAttempt(attempt), REMEMBERED_MS))
+  attempt.running.then(
+    (value) => {
+      attempt.success = { value }
+    },
+    () => {
+      clearTimeout(timer)
+      forgetAttempt(attempt)
+    },
   )
 }
 
-export function takeAttempt(identity: string, call: CallIdentity): Promise<unknown> | undefined {
-  const key = keyOf(identity, call)
-  const attempt = attempts.get(key)
-  attempts.delete(key)
-  return attempt
+export function forgetAttempt(attempt: Attempt): void {
+  const attempts = late.get(attempt.key)
+  if (attempts?.delete(attempt) && attempts.size === 0) late.delete(attempt.key)
 }
 
-/**
- * Attempts that keep running after an abort. They are not stored in `SagaRun`, because that object is
- * discarded when the saga is parked.
- */
-const abandoned = new Map<string, Set<Promise<unknown>>>()
-
-/** An abandoned attempt is tracked for at most one day. */
-const ABANDONED_MS = 86_400_000
-
-export function abandonAttempt(identity: string, call: CallIdentity, attempt: Promise<unknown>): void {
-  const key = keyOf(identity, call)
-  abandoned.set(key, (abandoned.get(key) ?? new Set<Promise<unknown>>()).add(attempt))
-  const forget = (): void => {
-    clearTimeout(timer)
-    const running = abandoned.get(key)
-    if (running?.delete(attempt) && running.size === 0) abandoned.delete(key)
-  }
-  const timer = unref(setTimeout(forget, ABANDONED_MS))
-  attempt.then(forget, forget)
+/** Returns the late attempts that are still running or have succeeded. */
+export function lateAttempts(key: string): Attempt[] {
+  return [...(late.get(key) ?? [])]
 }
 
-export function abandonedAttempts(identity: string, call: CallIdentity): Promise<unknown>[] {
-  return [...(abandoned.get(keyOf(identity, call)) ?? [])]
-}
-
-/** The attempts of one run whose results are not durable yet, by the position of their call. */
-export class OpenAttempts extends Map<
-  string,
-  { readonly call: CallRow; readonly attempt: Promise<unknown> }
-> {
-  /** Remembers a running attempt, so that this process can reuse its result if it must reload the saga. */
-  track(call: CallRow, attempt: Promise<unknown>): void {
-    const { position } = call
-    this.set(position, { call, attempt })
-    attempt.catch(() => {
-      if (this.get(position)?.attempt === attempt) this.delete(position)
+/** The latest attempt of each call of one run, by position, until its outcome is durable. */
+export class OpenAttempts extends Map<string, Attempt> {
+  track(attempt: Attempt): void {
+    const { position } = attempt.call
+    this.set(position, attempt)
+    attempt.running.catch(() => {
+      if (this.get(position) === attempt) this.delete(position)
     })
   }
 
   /** Leaves the attempts to the saga's next run in this process. */
-  keep(identity: string): void {
-    for (const { call, attempt } of this.values()) keepAttempt(identity, call, attempt)
+  handOver(): void {
+    for (const attempt of this.values()) rememberAttempt(attempt)
   }
 }

@@ -3,7 +3,6 @@ import { createHash } from 'node:crypto'
 import { channels } from '../../../core/diagnostics/channels.ts'
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
-import { describePhase } from '../../participant/step.ts'
 import { isNotApplied } from './retry-policy.ts'
 
 export interface AttemptContext {
@@ -63,8 +62,11 @@ interface AttemptLimits {
   /** How long to wait for the work after its signal has fired. */
   readonly abandonTimeoutMs: number
   readonly signal: AbortSignal
-  /** Provides the async context of the attempt. */
-  readonly run: { inContext<T>(run: () => Promise<T>): Promise<T> }
+  readonly run: {
+    /** Provides the async context of the attempt. */
+    inContext<T>(run: () => Promise<T>): Promise<T>
+    describe(phase: AttemptPhase, step: string): string
+  }
 }
 
 /**
@@ -94,8 +96,7 @@ export async function attemptOnce<T>(
   const onAbort = (): void => stop(signal.reason)
   signal.addEventListener('abort', onAbort, { once: true })
   const timer = setTimeout(
-    () =>
-      stop(new HoldfastError('STEP_TIMEOUT', { subject: describePhase(phase, identity.step), timeoutMs })),
+    () => stop(new HoldfastError('STEP_TIMEOUT', { subject: run.describe(phase, identity.step), timeoutMs })),
     timeoutMs,
   )
   try {

@@ -6,7 +6,6 @@ import { decodeResult } from '../../../core/validation/codec.ts'
 import { resolveOptions } from '../../../core/validation/option-schemas.ts'
 import { WORK } from '../../../core/validation/private-keys.ts'
 import type { Transaction } from '../../../store/store.ts'
-import { resolvePolicy } from '../attempts/retry-policy.ts'
 import type { AnySaga, ChildOptions, ChildSaga } from '../definition.ts'
 import { never } from '../execution/active-calls.ts'
 import type { BranchPosition, PositionedCall } from '../execution/branch-position.ts'
@@ -20,19 +19,18 @@ import { encodeSagaValue, hashValue } from '../journal/value.ts'
 import { wakeRunners } from '../local-runners.ts'
 import { prepareStart } from '../start.ts'
 import {
-  COMPENSATION_ATTEMPTS,
   checkNames,
   compensateFirst,
   mayBegin,
-  STEP_TIMEOUT_MS,
-  StepSchema,
+  PLAIN_DEFAULTS,
+  PlainSchema,
   settledAs,
   wrapCompensation,
 } from './perform.ts'
 import { type Child, reverseChild } from './reverse-child.ts'
 import { nextSignal } from './wait.ts'
 
-const Compensation = v.pick(StepSchema, ['compensateRetry', 'compensateLater'])
+const Compensation = v.pick(PlainSchema, ['compensateRetry', 'compensateLater'])
 
 /** Starts a child saga in the same commit as the call's row. The child's end arrives as a signal. */
 export function callChild(
@@ -46,12 +44,13 @@ export function callChild(
     const { run } = branch
     const { saga, owner } = definition?.[WORK] ?? {}
     checkNames(`child "${name}"`, options, ['compensate', 'compensateRetry', 'compensateLater'])
-    const { compensate = !branch.forward, compensateRetry, compensateLater = false } = options
-    resolveOptions(`child "${name}"`, Compensation, { compensateRetry, compensateLater })
+    const { compensate = !branch.forward, ...given } = options
+    const { compensateRetry, compensateLater } = resolveOptions(`child "${name}"`, Compensation, given)
     checkArguments(
       `child "${name}"`,
       saga !== undefined || 'the child must be a result of hf.saga',
-      saga?.options.debounce === undefined || 'the child must not have debounce',
+      (saga?.options.debounce ?? saga?.options.uniqueKey) === undefined ||
+        'the child must not have debounce or uniqueKey',
       owner === undefined ||
         owner.store === run.env.store ||
         run.env.dry ||
@@ -64,8 +63,8 @@ export function callChild(
     if (!branch.isSameInput(call, hashValue(text))) return never()
     const instead = typeof compensate === 'function' ? wrapCompensation(compensate, input) : undefined
     run.reversals.set(call.position, {
-      policy: resolvePolicy(compensateRetry, COMPENSATION_ATTEMPTS),
-      timeoutMs: STEP_TIMEOUT_MS,
+      policy: compensateRetry,
+      timeoutMs: PLAIN_DEFAULTS.timeoutMs,
       compensateLater,
       lacksBarrier: false,
       keepsResult: compensate === false,

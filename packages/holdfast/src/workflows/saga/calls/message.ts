@@ -1,5 +1,6 @@
-import { HoldfastError } from '../../../core/errors/errors.ts'
+import type { HoldfastError } from '../../../core/errors/errors.ts'
 import { checkArguments } from '../../../core/validation/arguments.ts'
+import { resolveOptions } from '../../../core/validation/option-schemas.ts'
 import { INTERNALS } from '../../../core/validation/private-keys.ts'
 import type { Transaction } from '../../../store/store.ts'
 import type { CommandTopic, MessageOptions, Schemas } from '../definition.ts'
@@ -10,15 +11,8 @@ import { type CallRow, STAGE } from '../journal/rows.ts'
 import { replyName } from '../journal/signals.ts'
 import { encodeSagaResult, hashValue } from '../journal/value.ts'
 import { type MessageExtras, stepMessage } from '../message-step.ts'
-import {
-  COMPENSATION_POLICY,
-  checkNames,
-  compensateFirst,
-  mayBegin,
-  STEP_TIMEOUT_MS,
-  settledAs,
-} from './perform.ts'
-import { nextSignal, received } from './wait.ts'
+import { CALL_DEFAULTS, checkNames, compensateFirst, mayBegin, settledAs } from './perform.ts'
+import { endOfWait, nextSignal, ReplyWait, received, waitTimeoutError } from './wait.ts'
 
 /**
  * Publishes a message and waits for the reply, which arrives as a signal. The message commits together with
@@ -44,6 +38,7 @@ export function callMessage(
         reply?.on?.[INTERNALS]?.replyTopic !== undefined ||
         'reply.on must be a result of defineSagaReplies',
     )
+    resolveOptions(`message "${name}"`, ReplyWait, { timeoutMs: reply?.timeoutMs })
     return publishAndWait(branch, call, name, { command: { topic, type, data }, reversal, reply })
   })
 }
@@ -91,7 +86,7 @@ async function publishAndWait(
   if (row.stage === STAGE.begun) {
     row = { ...row, result: null }
     const { timeoutMs } = reply ?? {}
-    const untilMs = timeoutMs === undefined ? null : row.beganAtMs + timeoutMs
+    const untilMs = timeoutMs === undefined ? null : endOfWait(row.beganAtMs, timeoutMs)
     const caller = row.caller ?? run.identity
     const signalName = replyName(run.row, caller, call.step)
     const collect = async (dueMs: number) =>
@@ -99,7 +94,7 @@ async function publishAndWait(
     run.mailbox.replySources.add(collect)
     try {
       const signal = await nextSignal(branch, call, signalName, untilMs, `the reply to "${call.step}"`)
-      row = run.put(settledByReply(branch, row, signal, replyTimeoutError(call.step, message)))
+      row = run.put(settledByReply(branch, row, signal, replyTimeoutError(row, message)))
     } catch (error) {
       run.put(settledAs(branch, row, 'failed', error)) // the branch was closed after the message was sent
       throw error
@@ -110,7 +105,7 @@ async function publishAndWait(
   if (row.outcome === 'done')
     return reply === undefined ? undefined : received(row, `"reply:${call.step}"`, reply)
   await compensateFirst(branch, call, [row])
-  throw row.outcome === 'refused' ? branch.failure(row) : replyTimeoutError(call.step, message)
+  throw row.outcome === 'refused' ? branch.failure(row) : replyTimeoutError(row, message)
 }
 
 function registerCompensation(
@@ -119,8 +114,8 @@ function registerCompensation(
   { reversal, reply }: MessageCall,
 ): void {
   run.reversals.set(call.position, {
-    policy: COMPENSATION_POLICY,
-    timeoutMs: STEP_TIMEOUT_MS,
+    policy: CALL_DEFAULTS.compensateRetry,
+    timeoutMs: CALL_DEFAULTS.timeoutMs,
     compensateLater: false,
     lacksBarrier: false,
     phase: 'compensate',
@@ -146,8 +141,8 @@ function settledByReply(
   return { ...settledAs(branch, row, 'done'), result: signal.payload }
 }
 
-function replyTimeoutError(step: string, { reply }: MessageCall): HoldfastError {
-  return new HoldfastError('WAIT_TIMEOUT', { subject: `"reply:${step}"`, timeoutMs: reply?.timeoutMs ?? 0 })
+function replyTimeoutError(row: CallRow, { reply }: MessageCall): HoldfastError {
+  return waitTimeoutError(row, `"reply:${row.step}"`, reply?.timeoutMs)
 }
 
 async function stuck({ run }: BranchPosition, error: unknown): Promise<never> {

@@ -34,7 +34,7 @@ function callParticipant<Options extends HttpCall<unknown> | ThriftCall<unknown>
 ): Promise<unknown> {
   return branch.begin(kind, name, async (call) => {
     const input = encodeSagaResult(`input of step "${name}"`, options.input)
-    const common = commonSpec(name, options, input, NAMES[kind], 'boolean')
+    const common = commonSpec(call.kind, name, options, input, NAMES[kind], 'boolean')
     if ('tls' in options) resolveOptions(`step "${name}"`, TlsOption, { tls: options.tls })
     return perform(branch, call, {
       ...common,

@@ -16,24 +16,24 @@ import { errorJson } from '../../../core/error-record.ts'
 import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
 import { checkArguments, isObject, show } from '../../../core/validation/arguments.ts'
 import { decodeResult } from '../../../core/validation/codec.ts'
-import { durationMs, flag, resolveOptions } from '../../../core/validation/option-schemas.ts'
+import { defaultsOf, durationMs, flag, resolveOptions } from '../../../core/validation/option-schemas.ts'
 import type { Supervisor } from '../../../primitives/callback/run-application-code.ts'
-import { takeAttempt } from '../attempts/late-attempts.ts'
 import {
+  COMPENSATION_RETRY,
   type ResolvedPolicy,
   type RetryPolicy,
-  resolvePolicy,
   retryPolicy,
+  STEP_DELAYS,
 } from '../attempts/retry-policy.ts'
 import { type AttemptContext, type AttemptPhase, laterContext } from '../attempts/single-attempt.ts'
 import type { CompensationContext } from '../definition.ts'
 import { never } from '../execution/active-calls.ts'
 import { type BranchPosition, isDelivered, type PositionedCall } from '../execution/branch-position.ts'
 import { compensateCalls, neverAborted, owesCompensation } from '../execution/compensate.ts'
-import { attemptWithRetries, type RetryLoopResult } from '../execution/retry-loop.ts'
+import { attemptWithRetries } from '../execution/retry-loop.ts'
 import type { Reversal } from '../execution/reversal.ts'
 import { CAUGHT_UP, REPLAYED } from '../execution/timeline.ts'
-import { type CallRow, STAGE } from '../journal/rows.ts'
+import { type CallKind, type CallRow, STAGE } from '../journal/rows.ts'
 import { encodeSagaResult, hashValue } from '../journal/value.ts'
 
 /** Describes how to run and compensate a step of any kind. */
@@ -57,13 +57,23 @@ export class RecordedByAttempt {
   }
 }
 
-export const STEP_TIMEOUT_MS = 60_000
-const ATTEMPTS = 5
-/** The default attempt limit of a compensation. With the default delays, the retries last up to 8 hours. */
-export const COMPENSATION_ATTEMPTS = 1_000
+function stepSchema(maxAttempts: number, timeoutMs: number) {
+  return v.object({
+    retry: retryPolicy({ maxAttempts, ...STEP_DELAYS }),
+    compensateRetry: retryPolicy(COMPENSATION_RETRY),
+    compensateLater: v.optional(flag, false),
+    timeoutMs: v.optional(durationMs(), timeoutMs),
+  })
+}
 
-const STEP_POLICY = resolvePolicy(undefined, ATTEMPTS)
-export const COMPENSATION_POLICY = resolvePolicy(undefined, COMPENSATION_ATTEMPTS)
+/** For transactions and participants. They are short, and Holdfast recognizes their outages, which cost no attempt. */
+export const CallSchema = stepSchema(5, 60_000)
+/** For the application's own functions. Their 11 delays last at least 70 s, whatever the jitter. */
+export const PlainSchema = stepSchema(12, 900_000)
+
+export const CALL_DEFAULTS = defaultsOf(CallSchema)
+export const PLAIN_DEFAULTS = defaultsOf(PlainSchema)
+const PLAIN_KINDS: ReadonlySet<CallKind> = new Set(['step', 'pivot', 'tcc'])
 
 interface CommonOptions {
   readonly retry?: RetryPolicy
@@ -73,14 +83,7 @@ interface CommonOptions {
   readonly compensate?: unknown
 }
 
-export const StepSchema = v.object({
-  retry: v.optional(retryPolicy),
-  compensateRetry: v.optional(retryPolicy),
-  compensateLater: flag,
-  timeoutMs: durationMs(),
-})
-
-const COMMON_NAMES = Object.keys(StepSchema.entries)
+const COMMON_NAMES = Object.keys(CallSchema.entries)
 
 /** Refuses unknown options, because a misspelled `compensate` would silently keep the effect of a call. */
 export function checkNames(subject: string, options: object, known: readonly string[]): void {
@@ -91,6 +94,7 @@ export function checkNames(subject: string, options: object, known: readonly str
 
 /** Validates the common step options and converts them to fields of `StepSpec`. `others` names the rest. */
 export function commonSpec(
+  kind: CallKind,
   name: string,
   options: CommonOptions,
   input: string | null,
@@ -98,25 +102,22 @@ export function commonSpec(
   typeOfCompensate: 'function' | 'boolean' = 'function',
 ): Pick<StepSpec, 'hash' | 'doPolicy' | 'policy' | 'compensateLater' | 'timeoutMs' | 'lacksBarrier'> {
   checkNames(`step "${name}"`, options, [...others, ...COMMON_NAMES])
-  const { compensate, retry, compensateRetry, compensateLater = false, timeoutMs = STEP_TIMEOUT_MS } = options
+  const { compensate, retry, compensateRetry, compensateLater, timeoutMs } = options
   if (compensate !== undefined && typeof compensate !== typeOfCompensate)
     checkArguments(`step "${name}"`, `compensate must be a ${typeOfCompensate}, got ${show(compensate)}`)
-  if (
-    retry !== undefined ||
-    compensateRetry !== undefined ||
-    compensateLater !== false ||
-    timeoutMs !== STEP_TIMEOUT_MS
-  )
-    resolveOptions(`step "${name}"`, StepSchema, { retry, compensateRetry, compensateLater, timeoutMs })
+  const isPlain = PLAIN_KINDS.has(kind)
+  const given = { retry, compensateRetry, compensateLater, timeoutMs }
+  const resolved = Object.values(given).some((value) => value !== undefined)
+    ? resolveOptions(`step "${name}"`, isPlain ? PlainSchema : CallSchema, given)
+    : isPlain
+      ? PLAIN_DEFAULTS
+      : CALL_DEFAULTS
   return {
     hash: hashValue(input),
-    doPolicy: retry === undefined ? STEP_POLICY : resolvePolicy(retry, ATTEMPTS),
-    policy:
-      compensateRetry === undefined
-        ? COMPENSATION_POLICY
-        : resolvePolicy(compensateRetry, COMPENSATION_ATTEMPTS),
-    compensateLater,
-    timeoutMs,
+    doPolicy: resolved.retry,
+    policy: resolved.compensateRetry,
+    compensateLater: resolved.compensateLater,
+    timeoutMs: resolved.timeoutMs,
     lacksBarrier: false,
   }
 }
@@ -211,11 +212,9 @@ async function attemptUntilSettled(
     timeoutMs: spec.timeoutMs,
     signal: isPivot ? neverAborted() : branch.signal,
   }
-  const attempted =
-    (await awaitLateAttempt(branch, row)) ??
-    (await attemptWithRetries(run, row, phase, bounds, (context, supervisor) =>
-      attemptAndEncode(spec, context, row, supervisor),
-    ))
+  const attempted = await attemptWithRetries(run, row, phase, bounds, (context, supervisor) =>
+    attemptAndEncode(spec, context, row, supervisor),
+  )
   const current = run.calls.get(position) ?? row
   if (attempted.kind === 'done') {
     const { value } = attempted
@@ -240,36 +239,6 @@ async function attemptUntilSettled(
   if (isPivot) run.cancellation.endPivot(settled.outcome === 'done')
   await failpoint('saga.step.recorded')
   return settled
-}
-
-/**
- * Tries to reuse the result of an earlier attempt in this process, for example from before a lost lease.
- * Waits up to `abandonTimeoutMs`. Returns undefined if no earlier attempt succeeds within that time.
- */
-async function awaitLateAttempt(
-  { run }: BranchPosition,
-  row: CallRow,
-): Promise<RetryLoopResult<unknown> | undefined> {
-  const running = takeAttempt(run.identity, row)
-  if (running === undefined) return undefined
-  const timeout = new AbortController()
-  try {
-    const waiting = run.env.store.clock.sleep(run.env.abandonTimeoutMs, timeout.signal).catch(() => {})
-    const attempted = await Promise.race([
-      running.then((value) => ({ kind: 'done', value }) as const),
-      waiting,
-    ])
-    // If the call had another position, the store has lost the attempt's row together with its effect.
-    if (attempted?.value instanceof RecordedByAttempt && attempted.value.row.position !== row.position)
-      return undefined
-    if (attempted !== undefined) return attempted
-    run.abandon(row, running)
-    return undefined
-  } catch {
-    return undefined
-  } finally {
-    timeout.abort()
-  }
 }
 
 async function attemptAndEncode(

@@ -18,7 +18,7 @@ export function callPivot(
     const { run, signal } = branch
     branch.assertRoot('pivot', name)
     const result = await perform(branch, call, {
-      ...commonSpec(name, options, null, []),
+      ...commonSpec(call.kind, name, options, null, []),
       attempt: async (context) => work(context),
       compensate: undefined,
     })

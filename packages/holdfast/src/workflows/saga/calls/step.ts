@@ -26,9 +26,13 @@ export function callPlainStep(
         problems: ['the work must be a function'],
       })
     return perform(branch, call, {
-      ...commonSpec(name, options, declared ? encodeSagaResult(`input of step "${name}"`, input) : null, [
-        'compensate',
-      ]),
+      ...commonSpec(
+        call.kind,
+        name,
+        options,
+        declared ? encodeSagaResult(`input of step "${name}"`, input) : null,
+        ['compensate'],
+      ),
       lacksBarrier: true,
       attempt: async (context) => work(declared ? { ...context, input } : (context as never)),
       compensate: wrapCompensation(options.compensate, input),

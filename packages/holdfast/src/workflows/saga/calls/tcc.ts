@@ -10,7 +10,7 @@ const PHASES = ['try', 'confirm', 'cancel'] as const
 export function callTcc(branch: BranchPosition, name: string, phases: Tcc<unknown>): Promise<unknown> {
   return branch.begin('tcc', name, async (call) => {
     branch.assertRoot('tcc', name)
-    const common = commonSpec(name, phases, null, PHASES)
+    const common = commonSpec(call.kind, name, phases, null, PHASES)
     checkArguments(`step "${name}"`, ...PHASES.map((phase) => isFunction(phase, phases[phase])))
     return perform(branch, call, {
       ...common,

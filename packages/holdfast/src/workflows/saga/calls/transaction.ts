@@ -41,7 +41,7 @@ export function callTransaction(
       store !== undefined || 'on must be a result of holdfast(db)',
     )
     const work: TransactionFunction = async (tx, context) => given(applicationTx(tx), context)
-    const common = { ...commonSpec(name, options, null, ['compensate', 'on']), stores: [store] }
+    const common = { ...commonSpec(call.kind, name, options, null, ['compensate', 'on']), stores: [store] }
     const compensate =
       options.compensate === undefined
         ? undefined

@@ -56,7 +56,7 @@ export function callTwoPhase(
       return decideOnce(barrier, twoPhase, stores, { phase, applied, context, isolation, supervisor }, once)
     }
     return perform(branch, call, {
-      ...commonSpec(name, options, null, ['compensate', 'isolation', 'only']),
+      ...commonSpec(call.kind, name, options, null, ['compensate', 'isolation', 'only']),
       stores: [...stores, twoPhase.decisionStore],
       attempt: (context, _row, supervisor) =>
         run('do', context, supervisor, async (txs) => work(named(txs), context)),

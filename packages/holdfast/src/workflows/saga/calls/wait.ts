@@ -2,27 +2,35 @@ import * as v from 'valibot'
 import { recordError } from '../../../core/error-record.ts'
 import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
 import { decodeResult } from '../../../core/validation/codec.ts'
-import { durationMs, resolveOptions } from '../../../core/validation/option-schemas.ts'
+import { delay, resolveOptions } from '../../../core/validation/option-schemas.ts'
 import { checkSchema } from '../../../core/validation/standard-schema.ts'
 import type { ReceiveOptions } from '../definition.ts'
 import { type BranchPosition, isDelivered, type PositionedCall } from '../execution/branch-position.ts'
 import { REPLAYED } from '../execution/timeline.ts'
-import { type CallRow, STAGE } from '../journal/rows.ts'
+import { type CallRow, STAGE, WAIT_MAX_MS } from '../journal/rows.ts'
 import { noteRefusal, type Signal } from '../journal/signals.ts'
 import { standardSchema } from '../journal/value.ts'
 import { mayBegin, settledAs } from './perform.ts'
 
-/** A wait can last up to 100 years. */
-const waitDuration = durationMs({ min: 0, max: 3_155_760_000_000 })
-const Sleep = v.object({ ms: waitDuration })
-const Receive = v.object({ timeoutMs: v.optional(waitDuration), schema: v.optional(standardSchema) })
+const Sleep = v.object({ delay: delay(WAIT_MAX_MS) })
+export const ReplyWait = v.object({ timeoutMs: v.optional(delay(WAIT_MAX_MS)) })
+const Receive = v.object({ ...ReplyWait.entries, schema: v.optional(standardSchema) })
+
+/** Returns the time at which a wait ends. A time in the past would let its timer overtake earlier events. */
+export function endOfWait(startMs: number, length: number | Date): number {
+  return Math.ceil(Math.max(startMs, typeof length === 'number' ? startMs + length : length.getTime()))
+}
+
+export function waitTimeoutError({ beganAtMs }: CallRow, subject: string, length: number | Date = 0) {
+  return new HoldfastError('WAIT_TIMEOUT', { subject, timeoutMs: endOfWait(beganAtMs, length) - beganAtMs })
+}
 
 /** If a signal and a timer have the same time, the signal comes first. */
 const TIMER_RANK = 2 ** 52
 
-export function callSleep(branch: BranchPosition, name: string, ms: number): Promise<void> {
+export function callSleep(branch: BranchPosition, name: string, length: number | Date): Promise<void> {
   return branch.begin('sleep', name, async (call) => {
-    resolveOptions(`sleep "${name}"`, Sleep, { ms })
+    resolveOptions(`sleep "${name}"`, Sleep, { delay: length })
     const { run, signal } = branch
     if (isDelivered(call)) return
     await (call.row === undefined ? mayBegin(branch, REPLAYED) : run.turn({ atMs: REPLAYED, signal }))
@@ -32,7 +40,7 @@ export function callSleep(branch: BranchPosition, name: string, ms: number): Pro
         branch.newRow(call, {
           stage: STAGE.settled,
           outcome: 'done',
-          dueAtMs: Math.ceil(run.env.nowMs() + ms),
+          dueAtMs: endOfWait(run.env.nowMs(), length),
         }),
       )
     const untilMs = row.dueAtMs as number
@@ -52,19 +60,12 @@ export function callReceive(
     let { row } = call
     if (row?.stage !== STAGE.settled) {
       await mayBegin(branch, REPLAYED)
-      const dueAtMs = timeoutMs === undefined ? null : Math.ceil(run.env.nowMs() + timeoutMs)
+      const dueAtMs = timeoutMs === undefined ? null : endOfWait(run.env.nowMs(), timeoutMs)
       row ??= timeoutMs === undefined ? branch.newRow(call, {}) : run.put(branch.newRow(call, { dueAtMs }))
       const signal = await nextValidSignal(branch, call, name, row.dueAtMs, schema)
       row =
         signal === undefined
-          ? run.put(
-              settledAs(
-                branch,
-                row,
-                'refused',
-                new HoldfastError('WAIT_TIMEOUT', { subject: `"${name}"`, timeoutMs: timeoutMs ?? 0 }),
-              ),
-            )
+          ? run.put(settledAs(branch, row, 'refused', waitTimeoutError(row, `"${name}"`, timeoutMs)))
           : run.put({
               ...settledAs(branch, row, 'done'),
               inputHash: signal.key,
@@ -167,10 +168,10 @@ export function received(
   what: string,
   {
     schema,
-    timeoutMs = 0,
+    timeoutMs,
   }: { readonly [Name in keyof ReceiveOptions<unknown>]: ReceiveOptions<unknown>[Name] | undefined },
 ): unknown {
-  if (row.outcome !== 'done') throw new HoldfastError('WAIT_TIMEOUT', { subject: what, timeoutMs })
+  if (row.outcome !== 'done') throw waitTimeoutError(row, what, timeoutMs)
   const payload = decodeResult(row.result)
   return schema === undefined ? payload : checkSchema(what, schema, payload)
 }

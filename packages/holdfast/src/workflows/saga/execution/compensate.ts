@@ -28,7 +28,7 @@
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { decodeResult } from '../../../core/validation/codec.ts'
 import { runApplicationCode } from '../../../primitives/callback/run-application-code.ts'
-import { abandonedAttempts } from '../attempts/late-attempts.ts'
+import { attemptKey, lateAttempts } from '../attempts/late-attempts.ts'
 import { attemptOnce, idempotencyKey } from '../attempts/single-attempt.ts'
 import { type CallRow, STAGE } from '../journal/rows.ts'
 import { never } from './active-calls.ts'
@@ -151,7 +151,8 @@ async function compensateOne(run: SagaRun, position: string): Promise<boolean> {
   if (run.parkIfYielding()) return never()
   await run.durable()
   let row = run.calls.get(position) as CallRow
-  const abandoned = reversal.lacksBarrier ? abandonedAttempts(run.identity, row) : []
+  const stepKey = attemptKey(idempotencyKey(row.caller ?? run.identity, row.step, 'do'), row)
+  const abandoned = reversal.lacksBarrier ? lateAttempts(stepKey).filter(({ success }) => !success) : []
   const found = (await prepare?.(row)) ?? {
     result: row.outcome === 'done' ? decodeResult(row.result) : undefined,
   }
@@ -176,7 +177,7 @@ async function compensateOne(run: SagaRun, position: string): Promise<boolean> {
   }
   row = run.calls.get(position) as CallRow
   run.put(finishedAs(run, position, 'compensated'))
-  for (const running of abandoned) void compensateAgain(run, row, reversal, running)
+  for (const { running } of abandoned) void compensateAgain(run, row, reversal, running)
   await failpoint('saga.compensated')
   return true
 }

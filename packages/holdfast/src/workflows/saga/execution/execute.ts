@@ -5,6 +5,7 @@ import { encodeSagaResult } from '../journal/value.ts'
 import type { BranchPosition } from './branch-position.ts'
 import type { CompensationCause } from './cancellation.ts'
 import { compensateSaga, compensateUnknownCalls, confirmAll } from './compensate.ts'
+import { registerFailureCallback } from './failure-callback.ts'
 import type { SagaRun } from './saga-run.ts'
 
 /** A saga becomes stuck if its runner crashes this many times in a row while the saga makes no progress. */
@@ -22,6 +23,7 @@ export async function executeSaga(
 ): Promise<void> {
   run.enter()
   try {
+    registerFailureCallback(run)
     if (!run.env.dry && !prepare(run)) return
     const ended = await runCode(run, code)
     root.close('ended')
@@ -46,8 +48,12 @@ function prepare(run: SagaRun): boolean {
   if (run.calls.size === 0 && !(hasBegun && mailbox.hasSignals)) {
     if (run.isCancelRequested) cancellation.request('cancellation')
     if (leftMs <= 0) cancellation.request('time-out')
-    if (cancellation.cause !== undefined) void endCompensated(run, cancellation.cause)
-    if (cancellation.cause !== undefined) return false
+    const { cause } = cancellation
+    if (cause !== undefined) {
+      // Only `onFailure` can be left to do.
+      void (run.reversals.size === 0 ? endCompensated : compensateAndEnd)(run, cause)
+      return false
+    }
   }
   const { cause } = cancellation
   if (cause !== undefined) timeline.add({ atMs: 0 }, () => cancellation.repeatAbort(cause))

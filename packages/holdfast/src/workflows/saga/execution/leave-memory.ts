@@ -1,5 +1,6 @@
 /** The last write of a run, after which the runner removes the saga from memory. */
 
+import type { LogFields } from '../../../core/diagnostics/log.ts'
 import { type ErrorRecord, isRefusal, recordError, restoreError } from '../../../core/error-record.ts'
 import type { HoldfastError } from '../../../core/errors/errors.ts'
 import type { OpenAttempts } from '../attempts/late-attempts.ts'
@@ -19,6 +20,7 @@ import type { RunEnvironment } from './run-environment.ts'
 interface LeavingRun {
   readonly row: SagaRow
   readonly identity: string
+  readonly logFields: LogFields
   readonly env: RunEnvironment
   readonly writer: JournalWriter
   readonly calls: RecordedCalls
@@ -75,17 +77,20 @@ export async function writeStuck(run: LeavingRun, error: unknown): Promise<void>
   )
 }
 
-export function logStuck({ env, row }: LeavingRun, record: ErrorRecord): void {
-  const fields = { saga: row.id, name: row.name, reason: record.headline, error: restoreError(record) }
-  env.log.error('saga is stuck', fields)
+export function logStuck({ env, logFields }: LeavingRun, record: ErrorRecord): void {
+  const fields = { ...logFields, reason: record.headline, error: restoreError(record) }
+  env.log.error(`${env.definition.kind} is stuck`, fields)
 }
 
-export function logFailed({ env: { log }, row }: LeavingRun, record: ErrorRecord): void {
-  const fields = { saga: row.id, name: row.name, reason: record.headline }
+export function logFailed(
+  { env: { log, definition }, row, logFields }: LeavingRun,
+  record: ErrorRecord,
+): void {
+  const fields = { ...logFields, reason: record.headline }
   // The parent receives the failure of a child, and may handle it.
   if (isRefusal(record) || row.parentId !== null) log.debug('saga was compensated', fields)
   else
-    log.error('saga failed and gave up; "holdfast status" shows how to retry it', {
+    log.error(`${definition.kind} failed and gave up; "holdfast status" shows how to retry it`, {
       ...fields,
       error: restoreError(record),
     })
@@ -126,7 +131,7 @@ function writeChange(
   writes.change = change
   if (ended !== undefined && row.parentId !== null)
     writes.statements.push((tx) => announceEnd(tx, row, ended))
-  const atEnd = ended !== undefined && ended.state !== 'stuck' && env.hooks?.atEnd(row, ended)
+  const atEnd = ended !== undefined && ended.state !== 'stuck' && env.definition.hooks?.atEnd(row, ended)
   if (atEnd) writes.statements.push(atEnd)
   return writes.durable
 }
@@ -135,13 +140,13 @@ const LOGGED_CALLS_MAX = 20
 
 /** Removes the saga from memory without a write. */
 export function drop(run: LeavingRun, reason: unknown): void {
-  const { env, row } = run
-  run.attempts.keep(run.identity)
+  const { env } = run
+  run.attempts.handOver()
   // If the store has lost the saga, this log entry is the only record of its calls.
   const calls = [...run.calls].slice(-LOGGED_CALLS_MAX).map(({ step }) => step)
   const level = reason instanceof AlreadyStarted ? 'info' : 'warn'
-  env.log[level]('the runner has dropped a saga from memory', {
-    saga: row.id,
+  env.log[level](`the runner has dropped a ${env.definition.kind} from memory`, {
+    ...run.logFields,
     caller: run.identity,
     calls,
     reason,

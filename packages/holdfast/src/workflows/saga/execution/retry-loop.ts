@@ -1,18 +1,13 @@
-import { errorJson, recordError } from '../../../core/error-record.ts'
+import { errorJson, parseError, recordError } from '../../../core/error-record.ts'
 import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
+import { askedDelayMs, backoffMs } from '../../../core/time/backoff.ts'
 import { CLOCK_TOLERANCE_MS } from '../../../core/time/clock-tolerance.ts'
 import type { Evidence } from '../../../primitives/callback/blame.ts'
 import { runApplicationCode, type Supervisor } from '../../../primitives/callback/run-application-code.ts'
 import { isPlausibleEpoch } from '../../../primitives/lease/raise-epoch.ts'
 import type { Store } from '../../../store/store.ts'
-import { describePhase } from '../../participant/step.ts'
-import {
-  isFinal,
-  isNotApplied,
-  isUnavailable,
-  type ResolvedPolicy,
-  waitTimeoutMs,
-} from '../attempts/retry-policy.ts'
+import { type Attempt, attemptKey } from '../attempts/late-attempts.ts'
+import { isFinal, isNotApplied, isUnavailable, type ResolvedPolicy } from '../attempts/retry-policy.ts'
 import {
   AbortedError,
   type AttemptContext,
@@ -22,6 +17,7 @@ import {
 } from '../attempts/single-attempt.ts'
 import { type CallRow, STAGE } from '../journal/rows.ts'
 import { never } from './active-calls.ts'
+import { EarlierAttempts } from './earlier-attempts.ts'
 import { retryStatement } from './retry-statement.ts'
 import type { SagaRun } from './saga-run.ts'
 import { REPLAYED } from './timeline.ts'
@@ -69,63 +65,91 @@ export async function attemptWithRetries<T>(
   }
   let row = given
   const rules = row.stage === STAGE.begun ? stepRules(run, row) : compensationRules(run, row, phase)
+  const earlier = new EarlierAttempts(run, attemptKey(about.key, row), row)
   let unknown = rules.startsUnknown
   for (;;) {
-    while (!signal.aborted && row.dueAtMs !== null && isPending(row.dueAtMs - env.nowMs(), policy))
-      await run.wait(row.dueAtMs, `retry of ${phase} "${step}"`, signal).catch(() => {})
-    await run.durable()
-    if (run.idle) await run.regainSlot(signal)
+    await untilDue(run, row, phase, limits, earlier)
     if (rules.parkIfYielding()) return never()
+    await earlier.ended(signal)
+    const late = earlier.takeSuccess()
+    if (late !== undefined) return { kind: 'done', value: late.value as T }
     if (signal.aborted) return { kind: 'failed', error: signal.reason, unknown }
     const attempt = row.attempts + 1
-    const ended = await attemptInTurn(run, { ...about, epoch: env.guard.epoch, attempt }, limits, rules, work)
+    const ended = await attemptInTurn(
+      run,
+      row,
+      { ...about, epoch: env.guard.epoch, attempt },
+      limits,
+      rules,
+      work,
+    )
     if (run.over) return never()
     if (ended === undefined) continue
     if ('value' in ended) return { kind: 'done', value: ended.value }
     const { error, counts } = ended
     unknown ||= ended.unknown
     if (await isSuperseded(run, error)) return never()
+    if (earlier.hasSucceeded) continue
     const failures = row.failures + Number(counts)
     if (signal.aborted || failures >= policy.maxAttempts || isFinal(error, policy))
       return { kind: 'failed', error, unknown }
-    rules.reportRetry(error, counts)
+    rules.reportRetry(error, counts, attempt)
+    const delayMs = Math.max(backoffMs(attempt, policy, env.store.clock), askedDelayMs(error))
     row = run.put({
       ...row,
       attempts: attempt,
       failures,
-      dueAtMs: Math.ceil(env.nowMs() + waitTimeoutMs(attempt, error, policy, env.store.clock)),
-      failure: describeFailure(row, phase, error, env.nowMs()),
+      dueAtMs: Math.ceil(env.nowMs() + delayMs),
+      failure: describeFailure(run, row, phase, error),
       ...rules.failureColumns(row, error, unknown),
     })
   }
 }
 
+/** Waits for the delay before an attempt, unless an earlier one succeeds meanwhile, and then for a slot. */
+async function untilDue(
+  run: SagaRun,
+  row: CallRow,
+  phase: AttemptPhase,
+  { policy, signal }: RetryLimits,
+  earlier: EarlierAttempts,
+): Promise<void> {
+  while (!signal.aborted && !earlier.hasSucceeded && isPending(row, run.env.nowMs(), policy))
+    await run.wait(row.dueAtMs as number, `retry of ${phase} "${row.step}"`, signal).catch(() => {})
+  await run.durable()
+  if (run.idle) await run.regainSlot(signal)
+}
+
 /** Returns an `ErrorRecord` with the phase, and with the time of the first of the failures in a row. */
-function describeFailure(row: CallRow, phase: AttemptPhase, error: unknown, nowMs: number): string {
-  const sinceMs = row.attempts > 0 && row.failure ? JSON.parse(row.failure).sinceMs : Math.floor(nowMs)
-  return JSON.stringify({ ...recordError(error, describePhase(phase, row.step)), phase, sinceMs })
+function describeFailure(run: SagaRun, row: CallRow, phase: AttemptPhase, error: unknown): string {
+  const sinceMs =
+    row.attempts > 0 && row.failure ? JSON.parse(row.failure).sinceMs : Math.floor(run.env.nowMs())
+  return JSON.stringify({ ...recordError(error, run.describe(phase, row.step)), phase, sinceMs })
 }
 
 /** Makes one attempt. Returns undefined if the run or the call was stopped while it waited for a connection. */
 async function attemptInTurn<T>(
   run: SagaRun,
+  call: CallRow,
   context: Parameters<typeof attemptOnce>[0],
   { stores, timeoutMs, signal }: RetryLimits,
   rules: RetryRules,
   work: Work<T>,
 ): Promise<{ value: T } | { error: unknown; unknown: boolean; counts: boolean } | undefined> {
-  const { transactions, abandonTimeoutMs } = run.env
+  const { transactions, abandonTimeoutMs, store } = run.env
   const turns = stores === undefined ? [] : transactions.turnsOf(run.row.name, stores)
   const evidence: Evidence = { hasBegun: false }
   let hasTurn = false
-  let running!: Promise<T>
+  let current!: Attempt
   try {
     const ended = await runApplicationCode({ turns, signal, timeoutMs, evidence }, async (supervisor) => {
       if (supervisor.hasWaited && (run.over || run.isYielding || signal.aborted)) return undefined
       hasTurn = true
       const value = await attemptOnce(context, { timeoutMs, abandonTimeoutMs, signal, run }, (attempt) => {
-        running = (async () => work(attempt, supervisor))()
-        rules.track(running)
+        const limitAtMs = store.clock.monotonic() + timeoutMs
+        const running = (async () => work(attempt, supervisor))()
+        current = { key: attemptKey(context.key, call), call, epoch: context.epoch, limitAtMs, running }
+        run.attempts.track(current)
         return running
       })
       return { value }
@@ -135,7 +159,7 @@ async function attemptInTurn<T>(
   } catch (thrown) {
     if (!hasTurn) return undefined
     const { error, unknown, isRunning } = failureOf(checkEpoch(thrown, context))
-    if (isRunning) rules.abandon(running)
+    if (isRunning && !run.over) run.abandon(current)
     return {
       error,
       unknown,
@@ -163,10 +187,7 @@ interface RetryRules {
   readonly startsUnknown: boolean
   /** Returns true if the saga has parked, so that no attempt may start. */
   parkIfYielding(): boolean
-  track(running: Promise<unknown>): void
-  /** Called if the attempt was aborted but has not ended. */
-  abandon(running: Promise<unknown>): void
-  reportRetry(error: unknown, counts: boolean): void
+  reportRetry(error: unknown, counts: boolean, attempt: number): void
   failureColumns(row: CallRow, error: unknown, unknown: boolean): Pick<CallRow, 'error' | 'outcome'>
 }
 
@@ -174,11 +195,13 @@ function stepRules(run: SagaRun, row: CallRow): RetryRules {
   return {
     startsUnknown: row.outcome === 'failed',
     parkIfYielding: () => false,
-    track: (running) => run.attempts.track(row, running),
-    abandon: (running) => run.abandon(row, running),
-    reportRetry(error, counts) {
-      if (!counts)
-        run.env.log.warn('could not run a step; retrying without counting the attempt', {
+    reportRetry(error, counts, attempt) {
+      const { log, definition } = run.env
+      if (definition.kind === 'job') {
+        // As for handlers, only the first failure is a warning.
+        log[attempt === 1 ? 'warn' : 'debug']('job failed; retrying', { ...run.logFields, attempt, error })
+      } else if (!counts)
+        log.warn('could not run a step; retrying without counting the attempt', {
           saga: run.id,
           step: row.step,
           error,
@@ -196,15 +219,11 @@ function compensationRules(run: SagaRun, { step }: CallRow, phase: AttemptPhase)
   return {
     startsUnknown: false,
     parkIfYielding: () => run.parkIfYielding(),
-    track() {},
-    abandon() {},
     reportRetry(error) {
-      run.env.log.warn('could not compensate or confirm a step; retrying', {
-        saga: run.id,
-        step,
-        phase,
-        error,
-      })
+      const { log, definition } = run.env
+      if (definition.kind === 'job')
+        log.warn('onFailure of a job failed; retrying', { ...run.logFields, error })
+      else log.warn('could not compensate or confirm a step; retrying', { saga: run.id, step, phase, error })
     },
     // Keep the call's original error if its compensation fails. Every replay must throw the same error.
     failureColumns: ({ error, outcome }) => ({ error, outcome }),
@@ -233,9 +252,9 @@ async function isSuperseded(run: SagaRun, error: unknown): Promise<boolean> {
   return true
 }
 
-/**
- * True if the retry must still wait. Ignores a delay far above `maxDelayMs`, which indicates a clock jump.
- */
-function isPending(leftMs: number, { maxDelayMs }: { readonly maxDelayMs: number }): boolean {
-  return leftMs > 0 && leftMs <= maxDelayMs + CLOCK_TOLERANCE_MS
+/** True if the retry must still wait. Ignores a delay far above the longest possible one, which indicates a clock jump. */
+function isPending({ dueAtMs, failure }: CallRow, nowMs: number, { maxDelayMs }: ResolvedPolicy): boolean {
+  if (dueAtMs === null || dueAtMs <= nowMs) return false
+  const { retryAfterMs = 0 } = parseError(failure ?? '')
+  return dueAtMs - nowMs <= Math.max(maxDelayMs, retryAfterMs) + CLOCK_TOLERANCE_MS
 }

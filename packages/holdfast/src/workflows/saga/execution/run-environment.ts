@@ -1,7 +1,7 @@
 import type { Log } from '../../../core/diagnostics/log.ts'
 import type { Store } from '../../../store/store.ts'
 import type { StepTransactions } from '../attempts/step-transactions.ts'
-import type { SagaHooks } from '../hooks.ts'
+import type { AnySaga } from '../definition.ts'
 import type { Journal } from '../journal/journal.ts'
 import type { Guard } from '../journal/journal-statements.ts'
 import type { SagaEnd } from '../journal/rows.ts'
@@ -15,7 +15,7 @@ export interface RunEnvironment {
   readonly barriers: Barriers
   readonly transactions: StepTransactions
   readonly log: Log
-  readonly hooks?: SagaHooks | undefined
+  readonly definition: AnySaga
   readonly parkDelayMs: number
   readonly abandonTimeoutMs: number
   /** Parks the saga after each call, so that the code is replayed each time. For tests. */

@@ -13,7 +13,8 @@ export interface JournalTree
   /** True if a runner has the saga in memory, so that an attempt may be running. */
   readonly isHeld: boolean
   readonly isErased: boolean
-  readonly isDebounced: boolean
+  /** True if it has or had a debounce key or a unique key. */
+  readonly isDeduplicated: boolean
   readonly waitsForCode: boolean
   readonly calls: readonly CallRow[]
   /** By the name of their call. Omits a child that was never started. */
@@ -24,7 +25,7 @@ type Reader = Pick<TransactionBase, 'store' | 'query'>
 
 interface TreeRow
   extends Record<'id' | 'name' | 'status', string>,
-    Record<'parent_id' | 'reason' | 'cause' | 'debounce_key', string | null>,
+    Record<'parent_id' | 'reason' | 'cause' | 'start_key', string | null>,
     Record<'incarnation' | 'retry_id' | 'ended_at_ms' | 'held_epoch' | 'is_erased', unknown> {
   readonly state: SagaState
 }
@@ -34,7 +35,7 @@ export async function readTrees(tx: Reader, ids: readonly string[]): Promise<Jou
   if (ids.length === 0) return []
   const rows = await tx.query<TreeRow>(
     sql`select id, incarnation, name, retry_id, state, status, parent_id, reason, cause, ended_at_ms, held_epoch, is_erased,
-        coalesce(debounce_key, former_debounce_key) as debounce_key
+        coalesce(debounce_key, unique_key, former_key) as start_key
       from ${tx.store.table('saga')} where ${tx.store.dialect.isOneOf(sql`id`, 'text', ids)} order by id`,
   )
   const journals = await readCalls(
@@ -56,7 +57,7 @@ export async function readTrees(tx: Reader, ids: readonly string[]): Promise<Jou
       hasGivenUp: row.cause !== null,
       isHeld: row.held_epoch !== null,
       isErased: Number(row.is_erased) === 1,
-      isDebounced: row.debounce_key !== null,
+      isDeduplicated: row.start_key !== null,
       waitsForCode: row.status.endsWith('/code'),
       calls,
       children: await readChildren(tx, saga, calls),

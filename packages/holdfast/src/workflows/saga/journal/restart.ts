@@ -44,9 +44,10 @@ export async function restart(tx: Transaction, plan: RetryPlan, { isChild = fals
   for (const child of children) await restart(tx, child, { isChild: true })
 }
 
-/** An ended saga counts towards its rate again. It has lost its place among the sagas of its debounce key. */
+/** An ended saga counts towards its rate again. A newer saga may have its debounce key or its unique key. */
 const BEGIN_AGAIN: Sql = sql.raw(
-  ', ended_at_ms = null, kept_ms = 0, begun = 0, former_debounce_key = coalesce(debounce_key, former_debounce_key), debounce_key = null',
+  `, ended_at_ms = null, kept_ms = 0, begun = 0,
+    former_key = coalesce(debounce_key, unique_key, former_key), debounce_key = null, unique_key = null`,
 )
 
 /** Returns the names of the events that have announced the ends of the children that will run again. */

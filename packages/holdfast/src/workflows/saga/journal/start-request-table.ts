@@ -42,11 +42,18 @@ export const startRequestTable: Ddl = ({ table, index, nameOf }, { dialect, bigi
   id text default null,
   delay_ms bigint default null,
   priority integer default null,
-  timeout_ms bigint default null
-) returns text language plpgsql as ${quoteBody(`declare random_id text := gen_random_uuid();
+  timeout_ms bigint default null,
+  due_at timestamptz default null
+) returns text language plpgsql as ${quoteBody(`declare
+  random_id text := gen_random_uuid();
+  now_ms bigint := ${NOW_MS.postgres};
 begin
-  insert into ${table('saga_request')} (request_id, name, id, input, priority, delay_ms, timeout_ms)
-    values (random_id, name, id, input::text, priority, delay_ms, timeout_ms);
+  if due_at is not null and delay_ms is not null then
+    raise 'pass either delay_ms or due_at' using errcode = 'invalid_parameter_value';
+  end if;
+  delay_ms := coalesce(delay_ms, ceil(date_part('epoch', due_at) * 1000)::bigint - now_ms);
+  insert into ${table('saga_request')} (request_id, requested_at_ms, name, id, input, priority, delay_ms, timeout_ms)
+    values (random_id, now_ms, name, id, input::text, priority, delay_ms, timeout_ms);
   return coalesce(id, random_id);
 end`)}`,
       ]

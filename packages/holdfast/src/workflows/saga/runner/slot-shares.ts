@@ -9,15 +9,17 @@ export class SlotShares {
   /** The slots that a claim in flight may fill. */
   claimed = 0
   readonly #slots: number
-  readonly #kinds: Map<string, { readonly active: number; readonly turn: number }>
+  readonly #limits: ReadonlyMap<string, number>
+  readonly #kinds = new Map<string, { readonly active: number; readonly turn: number }>()
   #active = 0
   #idleKinds: number
   #turns = 0
 
-  constructor(slots: number, kinds: readonly string[]) {
+  /** `limits` has the `concurrencyPerWorker` of each kind, or Infinity. */
+  constructor(slots: number, limits: ReadonlyMap<string, number>) {
     this.#slots = slots
-    this.#kinds = new Map(kinds.map((name) => [name, IDLE]))
-    this.#idleKinds = kinds.length
+    this.#limits = limits
+    this.#idleKinds = limits.size
   }
 
   get active(): number {
@@ -30,9 +32,12 @@ export class SlotShares {
 
   /** Returns the number of further sagas of this kind that may become active. */
   roomFor(name: string): number {
-    const own = this.#of(name).active === 0 ? 1 : 0
+    const { active } = this.#of(name)
+    const own = active === 0 ? 1 : 0
     const reserved = Math.min(this.#idleKinds - own, Math.floor(this.#slots / 10))
-    return Math.max(this.free - reserved, Math.min(own, this.free))
+    // A claim in flight may be for this kind.
+    const belowLimit = Math.max(0, (this.#limits.get(name) ?? Infinity) - active - this.claimed)
+    return Math.min(belowLimit, Math.max(this.free - reserved, Math.min(own, this.free)))
   }
 
   /** Returns a negative number if the turn of `a` comes before that of `b`. */
@@ -50,7 +55,7 @@ export class SlotShares {
   }
 
   copy(): SlotShares {
-    const copy = new SlotShares(this.#slots, [])
+    const copy = new SlotShares(this.#slots, this.#limits)
     for (const [name, kind] of this.#kinds) copy.#kinds.set(name, kind)
     copy.#active = this.#active
     copy.#idleKinds = this.#idleKinds

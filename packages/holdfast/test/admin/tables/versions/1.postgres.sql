@@ -309,17 +309,20 @@ create table "holdfast_saga" (
   priority integer not null default 0,
   id text primary key,
   name text not null,
+  kind text,
   parent_id text,
   saga_key text,
   flow_key text,
   debounce_key text,
-  former_debounce_key text,
+  unique_key text,
+  former_key text,
   input_hash text,
   input text,
   context text,
   is_erased smallint not null default 0,
   events smallint not null default 0,
   begun smallint not null default 0,
+  is_burst_closed smallint not null default 0,
   crashes integer not null default 0,
   cancel smallint not null default 0,
   interruptions integer not null default 0,
@@ -359,7 +362,9 @@ create index "holdfast_saga_poll" on "holdfast_saga" (name, poll_at_ms) where po
 create index "holdfast_saga_flow_key" on "holdfast_saga" (name, flow_key) where flow_key is not null and held_epoch is not null;
 create index "holdfast_saga_urgency" on "holdfast_saga" (name, urgency, poll_at_ms) where poll_at_ms is not null;
 create index "holdfast_saga_limited" on "holdfast_saga" (name, urgency, flow_key, poll_at_ms) where poll_at_ms is not null and flow_key is not null;
-create unique index "holdfast_saga_debounce" on "holdfast_saga" (name, debounce_key, nullif(begun, 1)) where debounce_key is not null and ended_at_ms is null;
+create unique index "holdfast_saga_debounce" on "holdfast_saga" (name, debounce_key, (case when begun + is_burst_closed = 0 then 0 end)) where debounce_key is not null and ended_at_ms is null;
+create unique index "holdfast_saga_unique" on "holdfast_saga" (name, unique_key) where unique_key is not null and ended_at_ms is null;
+create index "holdfast_saga_key" on "holdfast_saga" (saga_key, started_at_ms, id) where saga_key is not null;
 create index "holdfast_saga_deadline" on "holdfast_saga" (name, deadline_at_ms) where deadline_at_ms is not null and poll_at_ms is not null and cancel = 0;
 create index "holdfast_saga_interrupted" on "holdfast_saga" (name) where interruptions >= 3;
 create index "holdfast_saga_cause" on "holdfast_saga" (name, cause, started_at_ms, id) where cause is not null;
@@ -434,12 +439,19 @@ create function "holdfast_start" (
   id text default null,
   delay_ms bigint default null,
   priority integer default null,
-  timeout_ms bigint default null
+  timeout_ms bigint default null,
+  due_at timestamptz default null
 ) returns text language plpgsql as $holdfast$
-declare random_id text := gen_random_uuid();
+declare
+  random_id text := gen_random_uuid();
+  now_ms bigint := (date_part('epoch', clock_timestamp()) * 1000)::bigint;
 begin
-  insert into "holdfast_saga_request" (request_id, name, id, input, priority, delay_ms, timeout_ms)
-    values (random_id, name, id, input::text, priority, delay_ms, timeout_ms);
+  if due_at is not null and delay_ms is not null then
+    raise 'pass either delay_ms or due_at' using errcode = 'invalid_parameter_value';
+  end if;
+  delay_ms := coalesce(delay_ms, ceil(date_part('epoch', due_at) * 1000)::bigint - now_ms);
+  insert into "holdfast_saga_request" (request_id, requested_at_ms, name, id, input, priority, delay_ms, timeout_ms)
+    values (random_id, now_ms, name, id, input::text, priority, delay_ms, timeout_ms);
   return coalesce(id, random_id);
 end $holdfast$;
 create table "holdfast_replica_record" (

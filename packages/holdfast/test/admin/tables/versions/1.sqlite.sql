@@ -168,17 +168,20 @@ create table if not exists "holdfast_saga" (
   priority integer not null default 0,
   id text primary key,
   name text not null,
+  kind text,
   parent_id text,
   saga_key text,
   flow_key text,
   debounce_key text,
-  former_debounce_key text,
+  unique_key text,
+  former_key text,
   input_hash text,
   input text,
   context text,
   is_erased smallint not null default 0,
   events smallint not null default 0,
   begun smallint not null default 0,
+  is_burst_closed smallint not null default 0,
   crashes integer not null default 0,
   cancel smallint not null default 0,
   interruptions integer not null default 0,
@@ -223,7 +226,11 @@ create index if not exists "holdfast_saga_urgency" on "holdfast_saga" (name, urg
 --> statement-breakpoint
 create index if not exists "holdfast_saga_limited" on "holdfast_saga" (name, urgency, flow_key, poll_at_ms) where poll_at_ms is not null and flow_key is not null;
 --> statement-breakpoint
-create unique index if not exists "holdfast_saga_debounce" on "holdfast_saga" (name, debounce_key, nullif(begun, 1)) where debounce_key is not null and ended_at_ms is null;
+create unique index if not exists "holdfast_saga_debounce" on "holdfast_saga" (name, debounce_key, (case when begun + is_burst_closed = 0 then 0 end)) where debounce_key is not null and ended_at_ms is null;
+--> statement-breakpoint
+create unique index if not exists "holdfast_saga_unique" on "holdfast_saga" (name, unique_key) where unique_key is not null and ended_at_ms is null;
+--> statement-breakpoint
+create index if not exists "holdfast_saga_key" on "holdfast_saga" (saga_key, started_at_ms, id) where saga_key is not null;
 --> statement-breakpoint
 create index if not exists "holdfast_saga_deadline" on "holdfast_saga" (name, deadline_at_ms) where deadline_at_ms is not null and poll_at_ms is not null and cancel = 0;
 --> statement-breakpoint

@@ -11,6 +11,9 @@ import { quick, startRunner } from '../stores.ts'
 const refused = () => Object.assign(new Error('no connection'), { outcome: 'not-applied' })
 const notApplied = () => Object.assign(new Error('the bank says no'), { outcome: 'not-applied', final: true })
 const never = () => new Promise<void>(() => {})
+/** Ends without an answer when its runner stops, as the attempts of a crashed process do. */
+const untilCrash = (signal: AbortSignal) =>
+  new Promise<void>((_, reject) => signal.addEventListener('abort', () => reject(signal.reason)))
 
 /** Resolves `begun`, then runs `work`. */
 function notifyThenRun(begun: { resolve(): void }, work: () => Promise<void>): Promise<void> {
@@ -23,10 +26,10 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
     await using opened = await open()
     const { store } = opened
     const undone: unknown[] = []
-    let charge = never
+    let charge = untilCrash
     const begun = deferred<void>()
     const pay = saga('pay', async (s) => {
-      await s.step('charge', () => notifyThenRun(begun, charge), {
+      await s.step('charge', ({ signal }) => notifyThenRun(begun, () => charge(signal)), {
         retry: { maxAttempts: 3, initialDelayMs: 30, maxDelayMs: 30 },
         compensate: ({ result }) => void undone.push(result ?? 'unknown'),
       })
@@ -134,10 +137,10 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
     await using opened = await open()
     const { store } = opened
     const undone: string[] = []
-    let one = never
+    let one = untilCrash
     const begun = deferred<void>()
     const pay = saga('pay', async (s) => {
-      await s.step('one', () => notifyThenRun(begun, one), { compensate: () => void undone.push('one') })
+      await s.step('one', ({ signal }) => notifyThenRun(begun, () => one(signal)), { compensate: () => void undone.push('one') })
       try {
         await s.receive('never')
       } catch {

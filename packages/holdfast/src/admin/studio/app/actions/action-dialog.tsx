@@ -11,7 +11,7 @@ import { Facts } from '../parts/basics.tsx'
 import { Dialog } from '../parts/dialog.tsx'
 import { ActionProgress } from './progress.tsx'
 import { RepeatChoice, type SagaChoice, StepChoice } from './saga-choices.tsx'
-import { ACTION_WORDS } from './words.ts'
+import { wordsOf } from './words.ts'
 
 interface Props {
   readonly intent: Intent
@@ -26,6 +26,8 @@ export interface Intent {
   readonly signalName?: string | undefined
   /** The calls of the one saga that is selected. */
   readonly steps?: readonly string[] | undefined
+  /** Replaces the action's own noun, such as `job` for `saga`. */
+  readonly noun?: string | undefined
   readonly onStart?: () => void
 }
 
@@ -50,8 +52,8 @@ export function ActionDialog(props: Props) {
     props.intent.onStart?.()
   }
   return (
-    <Dialog title={ACTION_WORDS[action].verb} onClose={props.onClose}>
-      <p class="muted">{ACTION_WORDS[action].effect}</p>
+    <Dialog title={wordsOf(props.intent).verb} onClose={props.onClose}>
+      <p class="muted">{wordsOf(props.intent).effect}</p>
       <p class="muted">In {props.database}</p>
       {!values && <ValuesForm {...props} onValues={setValues} />}
       {values && !plan && <ConfirmationStep {...props} values={values} onConfirm={start} />}
@@ -113,12 +115,13 @@ function ValuesForm({ intent, onClose, onValues }: Props & { onValues: (values: 
 }
 
 function ConfirmationStep({
-  intent: { action, filter, steps = [] },
+  intent,
   values,
   onClose,
   onConfirm,
 }: Props & { values: object; onConfirm: (plan: ActionPlan) => void }) {
-  const { verb, confirmVerb = verb, noun, isRisky } = ACTION_WORDS[action]
+  const { action, filter, steps = [] } = intent
+  const { verb, confirmVerb = verb, noun, isRisky } = wordsOf(intent)
   const [result, setResult] = useState<ApiResult<ActionPlan> | undefined>(undefined)
   const [choice, setChoice] = useState<SagaChoice>({})
   useEffect(() => {

@@ -3,7 +3,7 @@ import { useContext, useState } from 'preact/hooks'
 import type { ActionName } from '../../../api/model.ts'
 import type { Parent } from '../parts/basics.tsx'
 import { ActionDialog, type Intent } from './action-dialog.tsx'
-import { ACTION_WORDS } from './words.ts'
+import { ACTION_WORDS, wordsOf } from './words.ts'
 
 const ActionsContext = createContext({ allowed: [] as readonly ActionName[], begin: (_: Intent): void => {} })
 
@@ -24,7 +24,7 @@ export function Actions({
 
 export function ActionButton({ isPrimary, children, ...intent }: Intent & Parent & { isPrimary?: boolean }) {
   const { allowed, begin } = useContext(ActionsContext)
-  const { verb, effect } = ACTION_WORDS[intent.action]
+  const { verb, effect } = wordsOf(intent)
   const isAllowed = allowed.includes(intent.action)
   return (
     <button
@@ -45,12 +45,14 @@ export function Remedies({
   id,
   signalName,
   steps,
+  noun,
   isSettled = false,
 }: {
   actions: readonly ActionName[]
   id: string
   signalName?: string | undefined
   steps?: readonly string[]
+  noun?: string
   /** True if the item needs no action, so that none is recommended. */
   isSettled?: boolean
 }) {
@@ -63,13 +65,14 @@ export function Remedies({
             filter={{ ids: [id] }}
             signalName={signalName}
             steps={steps}
+            noun={noun}
             isPrimary={
               action === 'sagas.signal'
                 ? signalName !== undefined
                 : !isSettled && !ACTION_WORDS[action].isRisky
             }
           />
-          {ACTION_WORDS[action].effect}
+          {wordsOf({ action, noun }).effect}
         </li>
       ))}
     </ul>

@@ -9,6 +9,7 @@ interface BulkProps {
   readonly page: Page<unknown>
   readonly filter: DeadLetterViewFilter | SagaSelection
   readonly actions: readonly ActionName[]
+  readonly noun?: string
   readonly children: (selection: Selection) => ComponentChildren
 }
 
@@ -16,7 +17,7 @@ interface BulkProps {
  * Shows action buttons for the selected rows, or for all matching rows if nothing is selected. A refresh
  * never deselects a row, because an empty selection would silently extend the action to all matching rows.
  */
-export function Bulk({ page, filter, actions, children }: BulkProps) {
+export function Bulk({ page, filter, actions, noun, children }: BulkProps) {
   const [ids, setIds] = useState<readonly string[]>([])
   const toggle = (id: string) => setIds(ids.includes(id) ? ids.filter((other) => other !== id) : [...ids, id])
   const target = ids.length > 0 ? { ids } : filter
@@ -32,7 +33,13 @@ export function Bulk({ page, filter, actions, children }: BulkProps) {
           )}
           {hasTarget &&
             actions.map((action) => (
-              <ActionButton key={action} action={action} filter={target} onStart={() => setIds([])} />
+              <ActionButton
+                key={action}
+                action={action}
+                filter={target}
+                noun={noun}
+                onStart={() => setIds([])}
+              />
             ))}
           {ids.length > 0 && (
             <button type="button" class="quiet" onClick={() => setIds([])}>

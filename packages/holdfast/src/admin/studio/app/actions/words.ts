@@ -11,6 +11,22 @@ interface Words {
   readonly isRequest?: true
 }
 
+export function wordsOf({ action, noun }: { action: ActionName; noun?: string | undefined }): Words {
+  return noun === 'job' ? { ...ACTION_WORDS[action], noun, ...JOB_WORDS[action] } : ACTION_WORDS[action]
+}
+
+/** A job has no steps, pivot or compensations that its operator knows of. */
+const JOB_WORDS: Partial<Record<ActionName, Partial<Words>>> = {
+  'sagas.retry': { effect: 'Runs the job again, or ends the delay before its next attempt.' },
+  'sagas.skip': {
+    verb: 'Skip',
+    effect: 'Treats the failing attempt as done. Use it after you did that work by hand.',
+  },
+  'sagas.cancel': { effect: 'Aborts the job, or keeps it from beginning.' },
+  'sagas.abandon': { effect: 'Ends the job at once, without a worker and without its onFailure.' },
+  'sagas.purge': { effect: 'Deletes an ended job permanently.' },
+}
+
 export const ACTION_WORDS: Record<ActionName, Words> = {
   'messages.retry': {
     verb: 'Retry now',

@@ -30,14 +30,21 @@ export function FailureGroups({
             hint: 'The innermost error of the newest item',
             cell: ({ reason }) => capitalized(reason),
           },
-          { title: 'In', cell: ({ kind, name }) => `${kind === 'sagas' ? 'saga' : 'topic'} ${name}` },
+          {
+            title: 'In',
+            cell: ({ kind, name, isJob }) => `${isJob ? 'job' : kind === 'sagas' ? 'saga' : 'topic'} ${name}`,
+          },
           { title: 'Count', kind: 'number', cell: ({ count }) => <ShareBar count={count} among={rows} /> },
           { title: 'Oldest', kind: 'number', cell: ({ oldestAgeMs }) => duration(oldestAgeMs) },
           {
             title: 'Action',
             kind: 'action',
             cell: (group) => (
-              <ActionButton action={`${group.kind}.retry`} filter={filterOf(group)}>
+              <ActionButton
+                action={`${group.kind}.retry`}
+                filter={filterOf(group)}
+                noun={group.isJob ? 'job' : undefined}
+              >
                 Retry all
               </ActionButton>
             ),

@@ -99,7 +99,7 @@ export function Overview({ read }: { read: Read<Now> }) {
             {now.outboxes?.some(({ failing }) => failing > 0) && <FailingMessages state="blocked" />}
             <Plots />
             {now.sagas && (
-              <Panel title="Unfinished sagas">
+              <Panel title="Unfinished sagas and jobs">
                 <SagaGroups {...now.sagas} />
               </Panel>
             )}

@@ -17,7 +17,7 @@ export function SagaScreen({ id }: { id: string }) {
       <Loaded
         read={read}
         absent={
-          <Empty title="This saga does not exist">
+          <Empty title="This saga or job does not exist">
             It was never started, or it has ended and was deleted.
           </Empty>
         }
@@ -30,6 +30,7 @@ export function SagaScreen({ id }: { id: string }) {
 
 function Details({ saga }: { saga: SagaDetailsView }) {
   const { id, waitsFor, parentId, actions, deadLetters } = saga
+  const noun = saga.isJob ? 'job' : 'saga'
   // Hide replies here, because the timeline already shows them as the results of their calls.
   const signals = saga.signals.filter(({ name }) => !name.startsWith('reply:'))
   return (
@@ -37,7 +38,8 @@ function Details({ saga }: { saga: SagaDetailsView }) {
       <Headline {...headlineOf(saga)}>
         <Facts
           facts={{
-            Saga: saga.name,
+            [capitalized(noun)]: saga.name,
+            Key: saga.key && <a href={href('sagas', { key: saga.key })}>{saga.key}</a>,
             'Waits for': waitsFor && WAITS[waitsFor],
             Started: <Time atMs={saga.startedAtMs} />,
             Due: saga.dueAtMs ? <Time atMs={saga.dueAtMs} /> : null,
@@ -49,7 +51,7 @@ function Details({ saga }: { saga: SagaDetailsView }) {
       </Headline>
       {waitsFor === 'retry' && (
         <p class="notice warn">
-          The saga retries by itself, and continues when the call succeeds. Check the service that it calls.
+          The {noun} retries by itself, and continues when the call succeeds. Check the service that it calls.
           After a fix, Retry ends the delay.
         </p>
       )}
@@ -61,6 +63,7 @@ function Details({ saga }: { saga: SagaDetailsView }) {
         <Panel title="Actions">
           <Remedies
             id={id}
+            noun={noun}
             actions={actions}
             signalName={saga.awaitedSignals[0]}
             steps={saga.timeline.flatMap(({ step }) => step || [])}

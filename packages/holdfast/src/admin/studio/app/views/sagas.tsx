@@ -40,10 +40,13 @@ export const WAITS: Record<SagaWait, string> = {
   step: 'a running step',
 }
 
-type SagaStatusFields = Pick<SagaSummary, 'state' | 'waitsFor'> & Partial<Pick<SagaSummary, 'cause'>>
+type SagaStatusFields = Pick<SagaSummary, 'state' | 'waitsFor'> &
+  Partial<Pick<SagaSummary, 'cause' | 'isJob'>>
 
-export function statusOf({ state, waitsFor, cause }: SagaStatusFields): { title: string; tone: Tone } {
+export function statusOf({ state, waitsFor, cause, isJob }: SagaStatusFields): { title: string; tone: Tone } {
   if (state === 'failed' && cause) return { title: 'Failed', tone: 'bad' }
+  if (isJob && state === 'running' && waitsFor !== 'step' && waitsFor !== 'retry')
+    return { title: 'Waiting', tone: 'plain' }
   return state === 'running' && waitsFor === 'retry' ? { title: 'Retrying', tone: 'warn' } : STATES[state]
 }
 
@@ -52,6 +55,7 @@ export function SagasScreen({ params }: { params: Params }) {
     'state',
     'waitsFor',
     'name',
+    'key',
     'cause',
     'olderThanMs',
     'search',
@@ -62,8 +66,8 @@ export function SagasScreen({ params }: { params: Params }) {
     groups && amount(sum(groups.filter((group) => group.state === state).map(({ count }) => count)))
   return (
     <>
-      <Heading title="Sagas">
-        Operations of several steps, newest first. Open one to see its timeline.
+      <Heading title="Sagas and jobs">
+        Operations of several steps, and background jobs, newest first. Open one to see its timeline.
       </Heading>
       <div class="tabs">
         <a href={href('sagas')} aria-current={!params.state}>
@@ -81,25 +85,35 @@ export function SagasScreen({ params }: { params: Params }) {
           <FilterChoice name="waitsFor" label="Waits for" options={WAITS} />
           <FilterChoice
             name="name"
-            label="Saga"
+            label="Name"
             options={Object.fromEntries(groups?.map(({ name }) => [name, name]) ?? [])}
           />
           <FilterChoice name="olderThanMs" label="Older than" options={AGES} />
-          <Chips names={['cause']} />
+          <Chips names={['cause', 'key']} />
         </div>
         <Loaded read={sagas}>
           {(page) => (
             <>
-              <Bulk page={page} filter={query.filter} actions={actionsFor(page.items)}>
+              <Bulk
+                noun={nounOf(page.items, params)}
+                page={page}
+                filter={query.filter}
+                actions={actionsFor(page.items)}
+              >
                 {(selection) => <SagaTable sagas={page.items} selection={selection} />}
               </Bulk>
-              <Pager page={page} noun="saga" />
+              <Pager page={page} noun={nounOf(page.items, params)} />
             </>
           )}
         </Loaded>
       </section>
     </>
   )
+}
+
+/** Without a name, further pages may have sagas too. */
+function nounOf([first]: readonly SagaSummary[], { name }: Params): string {
+  return name && first?.isJob ? 'job' : 'saga'
 }
 
 function actionsFor(sagas: readonly SagaSummary[]): SagaAction[] {
@@ -120,12 +134,12 @@ export function SagaGroups({ groups, hasMore }: Groups<SagaGroup>) {
         rows={groups.toSorted((a, b) => urgency(a) - urgency(b))}
         idOf={hrefOf}
         hrefOf={hrefOf}
-        empty="No unfinished sagas"
+        empty="No unfinished sagas or jobs"
         columns={[
-          { title: 'Saga', kind: 'text', cell: ({ name }) => name },
+          { title: 'Name', kind: 'text', cell: ({ name }) => name },
           { title: 'State', cell: (group) => <StatusBadge {...group} /> },
           { title: 'Waits for', cell: ({ waitsFor }) => waitsFor && WAITS[waitsFor] },
-          { title: 'Sagas', kind: 'number', cell: ({ count }) => <ShareBar count={count} among={groups} /> },
+          { title: 'Count', kind: 'number', cell: ({ count }) => <ShareBar count={count} among={groups} /> },
           { title: 'Oldest', kind: 'number', cell: ({ oldestAgeMs }) => duration(oldestAgeMs) },
         ]}
       />
@@ -141,12 +155,12 @@ export function SagaTable({ sagas, selection }: { sagas: readonly SagaSummary[];
       selection={selection}
       idOf={({ id }) => id}
       hrefOf={({ id }) => href('sagas', { id })}
-      empty="No sagas match"
+      empty="No sagas or jobs match"
       columns={[
         { title: 'Id', kind: 'id', cell: ({ id }) => id },
         { title: 'Why', kind: 'text', cell: ({ why }) => why },
         { title: 'State', cell: (saga) => <StatusBadge {...saga} /> },
-        { title: 'Saga', cell: ({ name }) => name },
+        { title: 'Name', cell: ({ name, isJob }) => `${isJob ? 'job' : 'saga'} ${name}` },
         { title: 'Started', kind: 'number', cell: ({ startedAtMs }) => <Time atMs={startedAtMs} /> },
       ]}
     />

@@ -24,7 +24,7 @@ export function SearchScreen({ text }: { text: string }) {
         {({ sagas, deadLetters, messages, locks, notes }) => (
           <>
             {sagas.length > 0 && (
-              <Panel title="Sagas" tools={all('sagas')}>
+              <Panel title="Sagas and jobs" tools={all('sagas')}>
                 <SagaTable sagas={sagas} />
               </Panel>
             )}

@@ -35,7 +35,7 @@ function Call({ entry, saga }: { entry: TimelineEntry; saga: SagaDetailsView }) 
   return (
     <li class={tone}>
       <div>
-        <b>{step || capitalized(kind)}</b>
+        <b>{step || (saga.isJob ? 'End' : capitalized(kind))}</b>
         <span class="muted">
           {kind === 'pivot' && 'pivot (the point of no return) · '}
           {status}

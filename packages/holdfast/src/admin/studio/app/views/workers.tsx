@@ -15,7 +15,7 @@ export function WorkersScreen() {
       <Heading title="Workers and schedules">
         What the processes of this store run. A pause applies to all of them.
       </Heading>
-      <Panel title="Consumers and sagas">
+      <Panel title="Consumers, sagas and jobs">
         <Loaded read={workers}>
           {(rows) => (
             <Table
@@ -32,7 +32,7 @@ export function WorkersScreen() {
                 {
                   title: 'Kind',
                   kind: 'text',
-                  cell: ({ topic }) => (topic === null ? 'saga' : `consumer of ${topic}`),
+                  cell: ({ topic }) => (topic === null ? 'saga or job' : `consumer of ${topic}`),
                 },
                 {
                   title: 'State',

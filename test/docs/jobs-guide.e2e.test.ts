@@ -1,0 +1,104 @@
+/** Runs the code of docs/how-to/background-jobs.md. */
+import { execFile } from 'node:child_process'
+import { once } from 'node:events'
+import { appendFileSync, readFileSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import { createAdmin } from 'holdfast/admin'
+import { advance } from 'holdfast/testing'
+import { expect, it, onTestFinished, vi } from 'vitest'
+import { linkPackages, root } from '../support/checkout.ts'
+import { tempFolder } from '../support/files.ts'
+import { freshHoldfast } from '../support/fresh-holdfast.ts'
+import { storeKinds } from '../support/stores.ts'
+import { readBlocks } from './blocks.ts'
+
+const [MINUTE, HOUR] = [60_000, 3_600_000]
+const blocks = readBlocks(readFileSync(join(root, 'docs/how-to/background-jobs.md'), 'utf8'))
+
+function saveFiles() {
+  const folder = tempFolder('jobs')
+  onTestFinished(() => folder.remove())
+  linkPackages(folder.path, 'zod', 'libsql', 'tsx')
+  writeFileSync(folder.file('package.json'), '{ "type": "module" }\n')
+  for (const { info, file, text } of blocks) if (info !== 'text') appendFileSync(folder.file(String(file)), `${text}\n`)
+  return folder
+}
+
+it('prints what the complete program shows', async () => {
+  const env = { ...process.env, DATABASE_URL: undefined }
+  const { stdout } = await promisify(execFile)(process.execPath, ['--import', 'tsx', 'main.ts'], { cwd: saveFiles().path, env })
+  expect(stdout.trim()).toBe(blocks.find(({ info }) => info === 'text')?.text)
+})
+
+it.each(storeKinds)('runs each example on %s', async (kind) => {
+  const statuses = [429, 410]
+  const server = createServer((_, response) => response.writeHead(statuses.shift() ?? 200, { 'retry-after': '3600' }).end())
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  await using fresh = await freshHoldfast(kind)
+  vi.stubEnv('DATABASE_URL', fresh.url)
+  onTestFinished(() => {
+    server.close()
+    vi.unstubAllEnvs()
+  })
+  using log = vi.spyOn(console, 'log').mockImplementation(() => {})
+  const jobs = await import(saveFiles().file('jobs.ts'))
+  const { hf, webhook, thumbnail, remind, sync, index, newsletter, digest, importPages, countPrimes } = jobs
+  await using _closing = { [Symbol.asyncDispose]: hf.close }
+  const worker = hf.worker([webhook, thumbnail, remind, sync, index, newsletter, importPages, countPrimes])
+  async function printedAfter(ms: number, by = worker): Promise<string[]> {
+    log.mockClear()
+    await advance(by, ms)
+    return log.mock.calls.flat()
+  }
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+  for (const statement of [
+    `create table hooks as select '${url}' as url, '' as last_error`,
+    'create table imports (id text primary key, done integer)',
+    'create table pages (text text)',
+    'create table digests (customer text, every_ms bigint, next_at_ms bigint)',
+  ])
+    await fresh.query(statement)
+
+  const inHours = (hours: number) => new Date(Date.now() + hours * HOUR)
+  expect([await jobs.scheduleReminder('m', inHours(1)), await jobs.scheduleReminder('m', inHours(3))]).toEqual([true, true])
+  expect([await printedAfter(2 * HOUR), await printedAfter(2 * HOUR)]).toEqual([[], ['m begins soon']])
+  expect(await jobs.scheduleReminder('m', inHours(9))).toBe(false)
+
+  await webhook.start(hf, { url, body: '{}' })
+  await printedAfter(30 * MINUTE)
+  expect(statuses).toEqual([410])
+  await printedAfter(HOUR)
+  expect(await fresh.query('select last_error from hooks')).toEqual([{ last_error: 'status 410' }])
+
+  await expect(thumbnail.start(hf, { path: 'a', width: 0 })).rejects.toMatchObject({ code: 'PAYLOAD_INVALID' })
+
+  const { id } = await sync.start(hf, { tenant: 't', id: 'a' })
+  expect([(await sync.start(hf, { tenant: 't', id: 'a' })).isNew, await jobs.stateOf(id)]).toEqual([false, 'waiting'])
+  expect(await printedAfter(0)).toEqual(['synced a'])
+  expect((await jobs.syncsOf('t/a')).items).toMatchObject([{ id, state: 'completed' }])
+
+  for (const [tenant, text] of ['t1', 't2', 'u3']) await index.start(hf, { tenant, id: 'home', text })
+  expect((await printedAfter(MINUTE)).sort()).toEqual(['indexed 2', 'indexed 3'])
+
+  await jobs.sendNewsletter(['ada@example.org', 'bob@example.com'])
+  expect(await printedAfter(0)).toEqual(['mailed bob@example.com', 'mailed ada@example.org'])
+
+  await fresh.query("insert into imports values ('resumed', 1)")
+  await importPages.start(hf, ['one', 'two', 'three'], { id: 'resumed' })
+  const primes = await countPrimes.start(hf, 100)
+  await worker.drain()
+  expect([await fresh.query('select text from pages'), await primes.result()]).toEqual([[{ text: 'two' }, { text: 'three' }], 25])
+
+  // Each jump of the clock leaves one tick to run.
+  const scheduled = hf.worker([jobs.digests, digest])
+  const { nowMs } = await createAdmin(hf).now()
+  await fresh.query(`insert into digests values ('ada', ${HOUR}, ${nowMs + HOUR}), ('bob', ${24 * HOUR}, ${nowMs + 2 * HOUR})`)
+  expect(await printedAfter(30 * MINUTE, scheduled)).toEqual([])
+  expect(await printedAfter(HOUR, scheduled)).toEqual(['digest for ada'])
+  expect((await printedAfter(5 * HOUR, scheduled)).sort()).toEqual(['digest for ada', 'digest for bob'])
+  expect(await printedAfter(MINUTE, scheduled)).toEqual([])
+  expect(await printedAfter(24 * HOUR, hf.worker([jobs.nightly]))).toEqual([expect.stringMatching(/^report of .*T0[12]:00/)])
+})
