@@ -2,13 +2,14 @@
 
 import asyncio
 from contextlib import suppress
+from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 
 import asyncpg
 import pytest
 from support import concurrently, on, raises
 
-from holdfast_client import Step, aio, once, start_saga, submit
+from holdfast_client import Step, aio, once, publish, start_saga, submit
 
 
 def test_saves_a_start_only_with_the_commit(stack):
@@ -22,6 +23,23 @@ def test_saves_a_start_only_with_the_commit(stack):
             start_saga(db, "mail", {"price": Decimal(1)})
         assert start_saga(db, "mail", {"to": "%s?"}, id="kept", delay_ms=5) == "kept"
     assert stack.sql("select id, input, delay_ms from holdfast_saga_request") == [("kept", '{"to":"%s?"}', 5)]
+
+
+def test_takes_an_instant_as_a_delay_and_the_past_as_now(stack):
+    at = datetime.now(timezone.utc).replace(microsecond=0) + timedelta(days=1)
+    with stack.transaction() as db:
+        start_saga(db, "mail", id="future", delay_ms=at)
+        start_saga(db, "mail", id="past", delay_ms=-5)
+        publish(db, "t", "future", None, key="k", delay_ms=at)
+        publish(db, "t", "past", None, key="k", delay_ms=-5)
+        for invalid in (at.replace(tzinfo=None), at + timedelta(days=4_000), float("nan")):
+            with raises("CONFIG_INVALID"):
+                start_saga(db, "mail", delay_ms=invalid)
+    future, past = stack.sql("select requested_at_ms, delay_ms from holdfast_saga_request order by id")
+    # The request reads the clock twice.
+    assert (sum(future), past[1]) == (pytest.approx(at.timestamp() * 1000, abs=1_000), 0)
+    assert stack.sql("select due_at_ms from holdfast_outbox_later") == [(at.timestamp() * 1000,)]
+    assert stack.counts("holdfast_outbox") == [1]
 
 
 def test_runs_the_work_of_concurrent_calls_once(stack):

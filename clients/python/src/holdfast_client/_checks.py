@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Collection
+from datetime import datetime, timezone
 
 from .errors import InvalidArgumentError
 
@@ -55,6 +57,20 @@ def is_token(value: object, length_min: int) -> bool | str:
 
 def is_count(name: str, value: object, low: int = 0, high: int = INT64_MAX) -> bool | str:
     return (type(value) is int and low <= value <= high) or f"{name} must be an int from {low} to {high}"
+
+
+def is_delay(name: str, value: object) -> bool | str:
+    """Accepts milliseconds or an instant, up to ten years ahead. The past is valid, and means now."""
+    if isinstance(value, datetime):
+        if value.utcoffset() is None:
+            return f"{name} must be a datetime with a time zone"
+        value = epoch_ms(value) - epoch_ms(datetime.now(timezone.utc))
+    is_valid = type(value) is int and value <= TEN_YEARS_MS
+    return is_valid or f"{name} must be an int or a datetime, at most {TEN_YEARS_MS} ms from now"
+
+
+def epoch_ms(instant: datetime) -> int:
+    return math.ceil(instant.timestamp() * 1000)
 
 
 def is_one_of(name: str, value: object, words: Collection[str]) -> bool | str:

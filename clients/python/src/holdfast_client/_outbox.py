@@ -6,9 +6,10 @@ import hashlib
 import struct
 import uuid
 from collections.abc import Mapping
+from datetime import datetime
 from typing import Literal
 
-from ._checks import TEN_YEARS_MS, check, is_count, is_name, is_one_of
+from ._checks import TEN_YEARS_MS, check, epoch_ms, is_count, is_delay, is_name, is_one_of
 from ._database import DEFAULT_SCHEMA, Database
 from ._json import encode_json, payload_invalid
 from ._migrate import begin_write
@@ -33,7 +34,7 @@ async def publish(
     key: str,
     id: str | None = None,
     headers: Mapping[str, str] | None = None,
-    delay_ms: int = 0,
+    delay_ms: int | datetime = 0,
     order: Literal["publish", "commit"] = "publish",
     max_payload_bytes: int = 1_048_576,
     retention_ms: int | None = None,
@@ -44,6 +45,7 @@ async def publish(
     If the transaction commits, the consumers of `topic` receive the event. Otherwise they never do.
     Events with the same `key` keep their order, except delayed ones. `order="commit"` locks the key until
     COMMIT. The queue keeps a finished event for `retention_ms`, by default an hour.
+    `delay_ms` can also be an aware `datetime`. The past means now.
     Raises InvalidArgumentError before it writes.
     """
     message_id = str(uuid.uuid4()) if id is None else id
@@ -53,7 +55,7 @@ async def publish(
         is_name("type", type),
         is_name("key", key),
         is_name("id", message_id),
-        is_count("delay_ms", delay_ms, 0, TEN_YEARS_MS),
+        is_delay("delay_ms", delay_ms),
         retention_ms is None or is_count("retention_ms", retention_ms, 0, TEN_YEARS_MS),
         is_one_of("order", order, ("publish", "commit")),
         is_count("max_payload_bytes", max_payload_bytes, 1, 268_435_456),
@@ -63,9 +65,10 @@ async def publish(
     await begin_write(db, "publish", schema)
     # A Session's pending changes must lock their rows before the event gets its sequence number.
     await db.flush()
-    if delay_ms > 0:
+    if isinstance(delay_ms, datetime) or delay_ms > 0:
         into = f"{db.table(schema, 'outbox_later')} ({_COLUMNS}, due_at_ms)"
-        await db.run(f"insert into {into} values ({_MARKS}, {db.now_ms} + ?)", *row, delay_ms)
+        due, ms = ("?", epoch_ms(delay_ms)) if isinstance(delay_ms, datetime) else (f"{db.now_ms} + ?", delay_ms)
+        await db.run(f"insert into {into} values ({_MARKS}, {due})", *row, ms)
         return message_id
     if order == "commit" and db.is_postgres:
         # Lock before the insert, so that the key's next message gets its sequence number after this COMMIT.

@@ -8,8 +8,9 @@ from __future__ import annotations
 import uuid
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from datetime import datetime
 
-from ._checks import TEN_YEARS_MS, check, is_count, is_name, is_word
+from ._checks import TEN_YEARS_MS, check, epoch_ms, is_count, is_delay, is_name, is_word
 from ._database import DEFAULT_SCHEMA, Database
 from ._json import encode_json, payload_invalid
 from ._migrate import begin_write
@@ -72,7 +73,7 @@ async def start_saga(
     input: Json = None,
     *,
     id: str | None = None,
-    delay_ms: int | None = None,
+    delay_ms: int | datetime | None = None,
     priority: int | None = None,
     timeout_ms: int | None = None,
     schema: str = DEFAULT_SCHEMA,
@@ -81,6 +82,7 @@ async def start_saga(
 
     Returns its id, which is random by default. Repeating the call with the same `id` and input is harmless.
     A saga with `debounce` takes no `id` or `delay_ms`, and a burst runs under the id of its first start.
+    `delay_ms` can also be an aware `datetime`. The past means now.
 
     Raises InvalidArgumentError before it writes. The worker checks the input later: if its schema refuses the
     input, or the id has another input, a failed saga shows the cause.
@@ -89,7 +91,7 @@ async def start_saga(
         "start_saga",
         is_name("name", name, 150),
         id is None or is_name("id", id, 380),
-        delay_ms is None or is_count("delay_ms", delay_ms, -TEN_YEARS_MS, TEN_YEARS_MS),
+        delay_ms is None or is_delay("delay_ms", delay_ms),
         priority is None or is_count("priority", priority, 0, 1_000),
         timeout_ms is None or is_count("timeout_ms", timeout_ms, 1, TEN_YEARS_MS),
     )
@@ -98,10 +100,14 @@ async def start_saga(
     await begin_write(db, "start_saga", schema)
     # A Session's pending changes must lock their rows before the request gets its place in the order.
     await db.flush()
+    if isinstance(delay_ms, datetime):
+        delay, ms = f"? - {db.now_ms}", epoch_ms(delay_ms)
+    else:
+        delay, ms = "?", max(0, delay_ms or 0)
     await db.run(
         f"insert into {db.table(schema, 'saga_request')}"
-        " (request_id, name, id, input, priority, delay_ms, timeout_ms) values (?, ?, ?, ?, ?, ?, ?)",
-        *(request_id, name, id, text, priority, delay_ms, timeout_ms),
+        f" (request_id, name, id, input, priority, delay_ms, timeout_ms) values (?, ?, ?, ?, ?, {delay}, ?)",
+        *(request_id, name, id, text, priority, None if delay_ms is None else ms, timeout_ms),
     )
     return id or request_id
 
