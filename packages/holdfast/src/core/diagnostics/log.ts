@@ -14,7 +14,8 @@ export interface Log {
 
 /**
  * An application's logger: `console`, pino, winston, bunyan, NestJS, or any object with these methods.
- * Holdfast calls pino and bunyan as `warn(fields, message)` and all others as `warn(message, fields)`.
+ * Holdfast calls pino and bunyan as `warn(fields, message)` and all others as `warn(message, fields)`. For NestJS,
+ * the message also names the fields and the cause, because some of its loggers drop further arguments.
  */
 export interface Logger {
   readonly debug?: LogMethod
@@ -78,7 +79,7 @@ function writer(logger: Logger, level: LogLevel): Log[LogLevel] {
       const method = methods[level] ?? (level === 'info' ? methods.log : undefined)
       return takesFieldsFirst(methods)
         ? method?.call(logger, toFields(fields), message)
-        : method?.call(logger, message, toFields(fields))
+        : method?.call(logger, isNest(methods) ? toSummary(message, fields) : message, toFields(fields))
     })
 }
 
@@ -94,6 +95,11 @@ function guarded(write: () => unknown): void {
 /** Detects pino by its method `bindings`, and bunyan by its method `addSerializers`. */
 function takesFieldsFirst(methods: Readonly<Record<string, unknown>>): boolean {
   return typeof methods.bindings === 'function' || typeof methods.addSerializers === 'function'
+}
+
+/** Winston has `verbose` too, but also `info`. */
+function isNest(methods: Readonly<Record<string, unknown>>): boolean {
+  return typeof methods.verbose === 'function' && methods.info === undefined
 }
 
 function toFields({ error, ...fields }: LogFields): Record<string, unknown> {
@@ -132,14 +138,24 @@ function errorFields(thrown: Error, depth: number): object {
 
 /** Formats a console line and escapes control characters. Adds the stack trace of non-Holdfast errors. */
 function toLine(message: string, { error, ...fields }: LogFields = {}): string {
+  const text = `holdfast: ${withDetails(message, fields)}`
+  return error === undefined ? text : `${text}: ${printable(textOf(error)).replaceAll('\n', '\n  ')}`
+}
+
+/** Formats one line with the fields and the cause, but without a stack trace. */
+function toSummary(message: string, { error, ...fields }: LogFields): string {
+  const text = withDetails(message, fields)
+  return error === undefined ? text : `${text}: ${printableLine(reasonOf(toInspectable(error)))}`
+}
+
+function withDetails(message: string, fields: LogFields): string {
   const details = Object.entries(fields)
     .filter(([, value]) => value !== undefined)
     .map(
       ([name, value]) =>
         `${name}=${printableLine(typeof value === 'string' ? value : String(JSON.stringify(toJsonValue(value, 0))))}`,
     )
-  const text = `holdfast: ${message}${details.length === 0 ? '' : ` (${details.join(', ')})`}`
-  return error === undefined ? text : `${text}: ${printable(textOf(error)).replaceAll('\n', '\n  ')}`
+  return `${message}${details.length === 0 ? '' : ` (${details.join(', ')})`}`
 }
 
 function textOf(thrown: unknown): string {

@@ -12,6 +12,7 @@
  * first and stop last, so this module overrides its distance.
  */
 
+import { types } from 'node:util'
 import type { DynamicModule, FactoryProvider, ModuleMetadata } from '@nestjs/common'
 import { ModulesContainer } from '@nestjs/core'
 import * as v from 'valibot'
@@ -167,18 +168,31 @@ function createLifecycle(
   }
 }
 
-/** Reads descriptors, so that no getter runs. A provider may be a proxy that answers every name. */
+/** Finds the definitions that are providers, or properties of providers and controllers, also inside collections. */
 function definitionsIn(modules: ModulesContainer): WorkDefinition[] {
-  const isObjectLike = (value: unknown): value is object => Object(value) === value
-  const candidates = [...modules.values()]
+  const instances = [...modules.values()]
     .flatMap(({ providers, controllers }) => [...providers.values(), ...controllers.values()])
     .map(({ instance }): unknown => instance)
     .filter(isObjectLike)
-    .flatMap((instance) => [
-      instance,
-      ...Object.values(Object.getOwnPropertyDescriptors(instance)).map(({ value }): unknown => value),
-    ])
-  return [...new Set(candidates)].filter(
-    (one): one is WorkDefinition => isObjectLike(one) && Object.hasOwn(one, WORK),
-  )
+  const candidates = new Set([...instances, ...instances.flatMap(propertiesOf)].filter(isObjectLike))
+  // The loop also visits the members that it adds, and each of them once.
+  for (const candidate of candidates)
+    for (const member of membersOf(candidate)) if (isObjectLike(member)) candidates.add(member)
+  return [...candidates].filter((one): one is WorkDefinition => Object.hasOwn(one, WORK))
+}
+
+function isObjectLike(value: unknown): value is object {
+  return Object(value) === value
+}
+
+/** Reads descriptors, so that no getter runs. A provider may be a proxy that answers every name. */
+function propertiesOf(instance: object): unknown[] {
+  return Object.values(Object.getOwnPropertyDescriptors(instance)).map(({ value }): unknown => value)
+}
+
+/** Returns the members of an array, a Map, a Set or an object literal. Instances of classes are not searched. */
+function membersOf(collection: object): Iterable<unknown> {
+  if (types.isMap(collection) || types.isSet(collection)) return collection.values()
+  const isPlain = Array.isArray(collection) || Object.getPrototypeOf(collection) === Object.prototype
+  return isPlain && !Object.hasOwn(collection, WORK) ? propertiesOf(collection) : []
 }

@@ -1,6 +1,6 @@
 /** These tests use factories instead of decorators. examples/apps/nestjs-prisma covers the `@` syntax. */
 import { AsyncLocalStorage } from 'node:async_hooks'
-import type { DynamicModule, Provider } from '@nestjs/common'
+import { type DynamicModule, Logger, type Provider } from '@nestjs/common'
 import { NestFactory } from '@nestjs/core'
 import { type Holdfast, silentLog, type Worker } from 'holdfast'
 import { holdfast as onKysely } from 'holdfast/kysely'
@@ -172,4 +172,40 @@ it('runs nothing with autostart: false, until the worker is drained', async () =
   expect(worker.health().state).toBe('stopped')
   await worker.drain()
   expect(await invoices()).toEqual([1])
+})
+
+it('finds definitions in arrays, Maps, Sets and object literals, also if they are nested or contain themselves', async () => {
+  const ran: string[] = []
+  const jobs = new Map<string, ReturnType<Hf['job']>>()
+  function define(hf: Hf, name: string) {
+    jobs.set(name, hf.job(name, () => void ran.push(name)))
+    return jobs.get(name)
+  }
+  const queues = provider('queues', (hf) => {
+    const list: unknown[] = [define(hf, 'array')]
+    list.push(list)
+    return {
+      list,
+      byName: new Map([['a', [define(hf, 'map')]]]),
+      set: new Set([define(hf, 'set')]),
+      named: { mail: define(hf, 'object') },
+    }
+  })
+  const { hf } = await start([queues, provider('list', (hf) => [define(hf, 'provider')])])
+  for (const job of jobs.values()) await job.start(hf, undefined)
+  await expect.poll(() => ran.toSorted()).toEqual(['array', 'map', 'object', 'provider', 'set'])
+})
+
+it("keeps the subject and the cause in the message for NestJS's logger, which may drop the fields", async () => {
+  const messages: unknown[] = []
+  const write = (message: unknown) => void messages.push(message)
+  const { pool } = await open()
+  const hf = holdfast(pool, { log: new Logger('Holdfast') })
+  await hf.migrate()
+  Logger.overrideLogger({ log() {}, warn: write, error: write })
+  onTestFinished(() => Logger.overrideLogger(false))
+  const mail = hf.job('mail', () => Promise.reject(new Error('no route')), { retry: { maxAttempts: 1 } })
+  await mail.start(hf, undefined, { id: 'a' })
+  await hf.worker([mail]).drain()
+  expect(messages).toEqual([expect.stringMatching(/^job failed and gave up.*\(job=a, name=mail.*: no route$/)])
 })
