@@ -36,12 +36,9 @@ function onHoldfast(limits: object): Open {
     const { holdfast } = await import('holdfast')
     const hf = holdfast(url, { maxConnections: connections })
     await hf.migrate()
-    const job = hf.saga('job', (s, input: Input) => s.step('run', () => work(input)), limits)
+    const job = hf.job('job', work, limits)
     return {
-      add: (inputs) =>
-        hf.transaction(async (tx) => {
-          for (const input of inputs) await job.start(tx, input)
-        }),
+      add: (inputs) => job.startMany(inputs.map((input) => ({ input }))),
       startWorker: () => hf.worker([job], { sagas: { concurrency: slots } }).start(),
       close: () => hf.close(),
     }

@@ -76,6 +76,12 @@ const BROKER_ROWS = {
   close: NOTHING,
 }
 
+const SAGA_ROWS = {
+  start: [TX, anything(undefined), options()],
+  startMany: [TX, must([], 'an array')],
+  run: [anything(undefined), options()],
+  get: [must('i')],
+}
 const LOCK_ROWS = { isHeld: NOTHING, release: NOTHING }
 const BACKGROUND = { start: NOTHING, health: NOTHING, stop: [STOP] }
 
@@ -108,6 +114,7 @@ const SUBJECTS: readonly Subject[] = [
     rows: {
       topic: [must('t'), required(TOPIC)],
       saga: [must('s'), FN, options()],
+      job: [must('j'), FN, options()],
       cron: [must('c'), must('@daily'), FN, options()],
       transaction: [FN, options()],
       once: [required({ scope: 's', key: 'k' }, 'input'), FN, options()],
@@ -235,15 +242,8 @@ const SUBJECTS: readonly Subject[] = [
       is: new Exempt('a predicate that accepts any value'),
     },
   },
-  {
-    name: 'saga',
-    open: () => hf.saga('s', async () => {}, { schema: SCHEMA as never }),
-    rows: {
-      start: [TX, anything(undefined), options()],
-      run: [anything(undefined), options()],
-      get: [must('i')],
-    },
-  },
+  { name: 'saga', open: () => hf.saga('s', async () => {}, { schema: SCHEMA as never }), rows: SAGA_ROWS },
+  { name: 'job', open: () => hf.job('j', () => {}, { schema: SCHEMA as never }), rows: SAGA_ROWS },
   {
     name: 'saga handle',
     open: () => hf.saga('s', async () => {}).get('i'),

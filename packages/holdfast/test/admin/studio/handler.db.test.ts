@@ -31,7 +31,7 @@ beforeEach(async () => {
 const serve = (options: Partial<OnStores<StudioOptions>> = {}) =>
   listen(studio(store, { authorize: () => 'ada', ...options }))
 const isCancelled = async () =>
-  (await store.query("select 1 from holdfast_saga_signal where name = '/cancel'")).length > 0
+  (await store.query("select 1 from holdfast_saga where status = 'cancelled'")).length > 0
 
 async function planCancel(url: string, headers: HeaderValues = {}) {
   const reply = await send(`${url}?do=plan`, headers, CANCEL)
@@ -96,13 +96,13 @@ describe('mounting', () => {
     for (const address of [url, `${url}/`]) {
       expect((await send(address)).status).toBe(403)
       expect(await (await fetch(address, { headers: ADA })).text()).toMatch(/^<!doctype html>/)
-      expect((await send(readUrl(address, 'saga', 'order-1'), ADA)).json().cancelRequested).toBe(false)
+      expect((await send(readUrl(address, 'saga', 'order-1'), ADA)).json().state).toBe('running')
     }
     const large = { ...CANCEL, padding: 'x'.repeat(101_000) }
     expect((await send(`${url}?do=plan`, { ...ADA, 'transfer-encoding': 'chunked' }, large)).status).toBe(413)
     await send(`${url}?do=act`, ADA, await planCancel(url, ADA))
     expect(await isCancelled()).toBe(true)
-    expect((await send(readUrl(url, 'saga', 'order-1'), ADA)).json().cancelRequested).toBe(true)
+    expect((await send(readUrl(url, 'saga', 'order-1'), ADA)).json().state).toBe('cancelled')
     expect((await send(readUrl(url, 'audit'), ADA)).json().items).toMatchObject([
       { actor: 'ada', action: 'sagas.cancel' },
     ])

@@ -138,9 +138,7 @@ describe.each(storeKinds)('sagas in a deploy on %s', (kind) => {
         await worker.stop({ drainTimeoutMs: stops % 2 })
       }
       if (what !== 'handler')
-        expect(await status(url)).toContain(
-          `${what === 'compensation' ? 'a call' : 'step "write"'} of saga "export" up to 7 times`,
-        )
+        expect(await status(url)).toContain('step "write" of saga "export" up to 7 times')
       await worker.drain()
       expect(attempts).toEqual(Array(8).fill(1))
       expect(await status(url)).not.toContain('interrupted')

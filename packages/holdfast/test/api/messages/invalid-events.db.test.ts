@@ -28,7 +28,12 @@ const INVALID: [title: string, fields: Fields, code: string, pattern: RegExp][] 
     'CONFIG_INVALID',
     /^topic.publish: unknown option "delay"/,
   ],
-  ['a negative delay', { options: { delayMs: -1 } }, 'CONFIG_INVALID', /^topic.publish: delayMs must be/],
+  [
+    'an invalid date',
+    { options: { delayMs: new Date('never') } },
+    'CONFIG_INVALID',
+    /^topic.publish: delayMs must be/,
+  ],
   [
     'a delay of NaN',
     { options: { delayMs: Number.NaN } },
