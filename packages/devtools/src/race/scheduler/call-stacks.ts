@@ -6,6 +6,7 @@
  * the resource that was running then. This is slow, so only the replay that confirms a finding is traced.
  */
 import { createHook, executionAsyncResource } from 'node:async_hooks'
+import { existsSync } from 'node:fs'
 import { isAbsolute } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { isUsersFile } from 'holdfast/internal'
@@ -94,6 +95,8 @@ function framesOf(stack: string): Frame[] {
       const file = name.startsWith('file:///') ? fileURLToPath(name) : name
       if (!isAbsolute(file) || PLUMBING.test(file)) return []
       const isOwn = isUsersFile(file)
+      // The source map of a dependency can point into the project, at a file that is not there.
+      if (isOwn && !existsSync(file)) return []
       // The remaining files outside node_modules belong to a linked checkout of Holdfast.
       if (!isOwn && !file.includes('node_modules')) return []
       return { file, line: Number(line), column: Number(column), isOwn, name: FUNCTION.exec(text)?.[1] }
