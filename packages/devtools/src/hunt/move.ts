@@ -6,7 +6,7 @@
  * a wrong one: the guest must still succeed, commit, and meet the host.
  */
 import { unescape as decoded } from 'node:querystring'
-import { userOf, withCredentialsOf } from './credentials.ts'
+import { userOf, withCredentialsOf, withRenewedCredentials } from './credentials.ts'
 import type { HttpRequest, RecordedCall } from './model.ts'
 import { comparable, rowsOf, type Use, usesOf } from './uses.ts'
 
@@ -49,6 +49,24 @@ export function moved(guest: ObservedCall, host: ObservedCall): HttpRequest {
     headers: Object.fromEntries(headers),
   }
   return userOf(host.request) === '' ? request : withCredentialsOf(request, host.request as HttpRequest)
+}
+
+/**
+ * Replaces each token that an earlier response has issued to the guest with the one that the same route has last
+ * issued before the host. SQL does not show the keys inside such a token, and a host such as a login sends none.
+ */
+export function withTokensOf(
+  guest: RecordedCall,
+  host: RecordedCall,
+  calls: readonly RecordedCall[],
+): HttpRequest {
+  const issuersBefore = ({ id, script }: RecordedCall) =>
+    calls.filter((one) => one.id < id && one.script === script && Object.keys(one.issued ?? {}).length > 0)
+  const latest = new Map(issuersBefore(host).map(({ name, issued }) => [name, issued]))
+  return issuersBefore(guest).reduce(
+    (request, { name, issued = {} }) => withRenewedCredentials(request, issued, latest.get(name) ?? {}),
+    guest.request as HttpRequest,
+  )
 }
 
 /** Returns `post` for `posts`, `postId` and `post_id`. */

@@ -23,7 +23,7 @@ import type { SqlCatalog } from '../sql/catalog.ts'
 import { shapeOf } from '../sql/format.ts'
 import { userOf, withCredentialsOf } from './credentials.ts'
 import { digest, type RecordedCall } from './model.ts'
-import { moved } from './move.ts'
+import { moved, withTokensOf } from './move.ts'
 import { conflicts, onAnyRow, type Use, usesOf } from './uses.ts'
 
 /** Two calls to interleave. The search starts from the rows that were recorded before the first call. */
@@ -74,7 +74,7 @@ export function predict(calls: readonly RecordedCall[]): Pair[] {
   const routes = profiles.flatMap(({ label, all }) =>
     [...grouped(all, ({ call }) => call.name).values()].map((some) => routeOf(label, some)),
   )
-  return withMeetings(recorded, routes).sort(byScore)
+  return withMeetings(recorded, routes, calls).sort(byScore)
 }
 
 /** The calls that have one name and one kind. */
@@ -108,7 +108,11 @@ interface Meeting {
  * Adds variants that send one route in the test of another. A route often has many kinds that differ only in their
  * reads, so two kinds get such variants only if they have a conflict that no other kinds of these routes have.
  */
-function withMeetings(pairs: readonly Pair[], routes: readonly Route[]): Pair[] {
+function withMeetings(
+  pairs: readonly Pair[],
+  routes: readonly Route[],
+  calls: readonly RecordedCall[],
+): Pair[] {
   const all = new Map(pairs.map((pair) => [pair.id, pair]))
   const byKind = grouped(routes, ({ label }) => label)
   const meetings = routes.flatMap((one, at) => routes.slice(at + 1).flatMap((other) => meetingOf(one, other)))
@@ -128,7 +132,7 @@ function withMeetings(pairs: readonly Pair[], routes: readonly Route[]): Pair[] 
       score: meeting.score * MOVED_FACTOR,
       variants: nearestOf(one, other),
     }
-    const variants = [...pair.variants, ...movedInto(one, other), ...movedInto(other, one)]
+    const variants = [...pair.variants, ...movedInto(one, other, calls), ...movedInto(other, one, calls)]
     all.set(id, { ...pair, variants, mustMeet: meeting.tables })
   }
   return [...all.values()]
@@ -164,10 +168,20 @@ function nearestOf(one: Route, other: Route): Variant[] {
     .slice(0, 1)
 }
 
-function movedInto({ examples }: Route, { examples: [guest] }: Route): Variant[] {
+function movedInto(
+  { examples }: Route,
+  { examples: [guest] }: Route,
+  calls: readonly RecordedCall[],
+): Variant[] {
   return examples
     .filter((host) => isMovable(host) && isMovable(guest))
-    .map((host) => [host, { ...guest, request: moved(guest, host), isMoved: true }])
+    .flatMap((host) => {
+      const plain = moved(guest, host)
+      const renewed = moved({ ...guest, request: withTokensOf(guest, host, calls) }, host)
+      // The guest may need its own token, such as an administrator's, so both are tried.
+      const requests = isDeepStrictEqual(plain, renewed) ? [plain] : [plain, renewed]
+      return requests.map((request): Variant => [host, { ...guest, request, isMoved: true }])
+    })
 }
 
 function isMovable({ request }: RecordedCall): boolean {

@@ -20,6 +20,8 @@ export interface Use extends StepAccess {
   readonly rows: readonly Row[]
   /** True if the use looks up one existing row, and not the children of some row. No insert changes its result. */
   readonly isPinned: boolean
+  /** The column that identifies a row of the table. */
+  readonly primaryKey: string
 }
 
 const FOREIGN_KEY = /(_id|Id)$/
@@ -35,10 +37,15 @@ export function usesOf(call: Call): Use[] {
 }
 
 function analyzed({ statements, state }: Call): Use[] {
-  return stepAccessesOf(statements, state?.catalog ?? EMPTY_CATALOG).map((access, index, all) => {
+  const catalog = state?.catalog ?? EMPTY_CATALOG
+  return stepAccessesOf(statements, catalog).map((access, index, all) => {
     const { table, kind, columns, sets, locks, yields, keys, counts } = access
     const rows = kind === 'insert' ? [] : rowsWith(keys, rowsOf(state, table))
-    const isPinned = rows.length === 1 && !counts && [...keys.keys()].some((one) => !FOREIGN_KEY.test(one))
+    const primaryKey = catalog.primaryKeys.find((one) => one.table === table)?.column ?? 'id'
+    const isPinned =
+      rows.length === 1 &&
+      !counts &&
+      [...keys.keys()].some((one) => one === primaryKey || !FOREIGN_KEY.test(one))
     return {
       ...access,
       id: digest([table, kind, columns, sets, locks, yields, isPinned, ...keys]),
@@ -47,6 +54,7 @@ function analyzed({ statements, state }: Call): Use[] {
       isMain: all[index - 1]?.at !== access.at && !sets?.every(isBookkeeping),
       rows,
       isPinned,
+      primaryKey,
     }
   })
 }
@@ -59,8 +67,10 @@ export function conflicts(a: Use, b: Use): boolean {
 }
 
 /** True if the server will choose the id of the new row, or if `onAnyRow` has removed the keys that would tell. */
-function addsOtherRow(insert: Use, { isPinned, keys }: Use): boolean {
-  return insert.inserts && isPinned && !insert.keys.has('id') && (keys.has('id') || keys.size === 0)
+function addsOtherRow(insert: Use, { isPinned, keys, primaryKey }: Use): boolean {
+  return (
+    insert.inserts && isPinned && !insert.keys.has(primaryKey) && (keys.has(primaryKey) || keys.size === 0)
+  )
 }
 
 /**

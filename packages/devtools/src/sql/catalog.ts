@@ -22,6 +22,8 @@ export interface SqlCatalog {
   /** Partitions and inheriting tables. */
   readonly children: readonly { readonly name: string; readonly parent: string }[]
   readonly foreignKeys: readonly { readonly table: string; readonly parent: string }[]
+  /** The primary keys that have one column. */
+  readonly primaryKeys: readonly { readonly table: string; readonly column: string }[]
 }
 
 export const EMPTY_CATALOG: SqlCatalog = {
@@ -31,6 +33,7 @@ export const EMPTY_CATALOG: SqlCatalog = {
   ruled: [],
   children: [],
   foreignKeys: [],
+  primaryKeys: [],
 }
 
 /** Objects below this id belong to PostgreSQL itself. */
@@ -55,7 +58,10 @@ const CATALOG = `select json_build_object(
   'children', ${list(`select c.relname as name, p.relname as parent from pg_catalog.pg_inherits
     join pg_catalog.pg_class c on c.oid = inhrelid join pg_catalog.pg_class p on p.oid = inhparent where c.relkind in ('r', 'p')`)},
   'foreignKeys', ${list(`select distinct c.relname as table, p.relname as parent from pg_catalog.pg_constraint
-    join pg_catalog.pg_class c on c.oid = conrelid join pg_catalog.pg_class p on p.oid = confrelid where contype = 'f'`)}
+    join pg_catalog.pg_class c on c.oid = conrelid join pg_catalog.pg_class p on p.oid = confrelid where contype = 'f'`)},
+  'primaryKeys', ${list(`select relname as table, attname as column from pg_catalog.pg_constraint
+    join pg_catalog.pg_class c on c.oid = conrelid join pg_catalog.pg_attribute on attrelid = conrelid and array[attnum] = conkey
+    where contype = 'p' and conrelid >= ${FIRST_USER_OID}`)}
   )::text as value`
 
 export async function readSqlCatalog(client: {

@@ -2,6 +2,7 @@ import { beforeAll, expect, it } from 'vitest'
 import { labelOf } from '../../src/hunt/label.ts'
 import type { RecordedCall } from '../../src/hunt/model.ts'
 import { predict } from '../../src/hunt/predict.ts'
+import { EMPTY_CATALOG } from '../../src/sql/catalog.ts'
 import { loadSqlParser } from '../../src/sql/parser.ts'
 
 beforeAll(loadSqlParser)
@@ -51,6 +52,34 @@ it('ranks a locked read lower, and different rows last', () => {
 it('pairs a request with the same request of another user', () => {
   const [pair] = predict([call('/a', [READ, WRITE]), call('/me', [], { cookie: 'bob' })])
   expect(pair?.variants.map(([, other]) => other.request?.headers.cookie)).toEqual(['ada', 'bob'])
+})
+
+it('sends a request in the test of a login with the tokens of that test', () => {
+  const signUp = (token: string) => ({ ...call('/sign-up', []), issued: { 'field token': token } })
+  const signOut = (token: string) => call('/sign-out', [READ, WRITE], { cookie: token })
+  const signIn = () => call('/sign-in', [READ, WRITE], { row: 2, cookie: '' })
+  const pairs = predict([signUp('ada-token'), signOut('ada-token'), signUp('bob-token'), signIn()])
+  const guests = pairs.flatMap(({ variants }) => variants.map(([, guest]) => guest))
+  const signOuts = guests.filter(({ isMoved, name }) => isMoved && name === 'POST /sign-out')
+  expect(signOuts.map(({ request }) => request?.headers.cookie)).toEqual(['ada-token', 'bob-token'])
+})
+
+it.each([
+  ['primary', [{ table: 'token', column: 'token_id' }], 0],
+  ['foreign', [], 1],
+])('knows whether an insert can change a lookup by a %s key', (_, primaryKeys, count) => {
+  const state = {
+    tables: { 'public.token': { columns: ['token_id'], types: ['integer'], rows: [['1']] } },
+    sequences: {},
+    catalog: { ...EMPTY_CATALOG, primaryKeys },
+  }
+  const signIn = call('/sign-in', ['insert into token (user_id) values ($1)'])
+  const signOut = call('/sign-out', [
+    'select * from token where token_id = $1',
+    'delete from token where token_id = $1',
+  ])
+  const pairs = predict([signIn, signOut].map((one) => ({ ...one, state })))
+  expect(pairs.filter(({ names }) => names.includes(signIn.name))).toHaveLength(count)
 })
 
 it('ranks a double DELETE below other races', () => {
