@@ -38,11 +38,14 @@ async function huntMonitors(FRAMEWORK: string, tests: string) {
   return { ...(await run([...PYTEST, 'separate_tests.py', '-k', tests], { FRAMEWORK })), repeat }
 }
 
-it.each(['django', 'flask', 'fastapi'])('lets routes from different tests meet in %s', async (framework) => {
-  const { out, all, repeat } = await huntMonitors(framework, 'ping or rename')
-  expect(out, all).toContain('pings is 0 instead of 1')
-  expect(await repeat()).toMatchObject({ code: 1 })
-})
+it.each(['django', 'ninja', 'flask', 'fastapi'])(
+  'lets routes from different tests meet in %s',
+  async (framework) => {
+    const { out, all, repeat } = await huntMonitors(framework, 'ping or rename')
+    expect(out, all).toContain('pings is 0 instead of 1')
+    expect(await repeat()).toMatchObject({ code: 1 })
+  },
+)
 
 it.each([
   ['django', 'LocMemCache'],
@@ -51,6 +54,12 @@ it.each([
   const { code, out, all } = await huntMonitors(framework, 'locked')
   expect(code, all).toBe(2)
   expect(JSON.parse(out)).toMatchObject({ races: [], gaps: [{ reason: expect.stringContaining(cache) }] })
+})
+
+it('repeats the right call if a shared fixture has sent a request in an earlier test', async () => {
+  const { out, all } = await huntMonitors('flask', 'logged_in')
+  expect(out, all).toContain('pings is 1 instead of 2')
+  expect(all).not.toContain('running the tests again')
 })
 
 it('sets the clock of a fork back, so that its code has not expired', async () => {

@@ -25,7 +25,7 @@ export function imagesOf({
 /** The first entry runs only the tests of these calls. The fallback runs all, because a test may need earlier ones. */
 export function forkEntries(operations: readonly string[]): [StopCondition, StopCondition] {
   const entry = { script: '', operations, isForked: true }
-  return [{ ...entry, tests: [...new Set(operations.map((key) => key.replace(/#\d+$/, '')))] }, entry]
+  return [{ ...entry, tests: [...new Set(operations.map((key) => key.replace(/#[^#]+$/, '')))] }, entry]
 }
 
 /** Packs the images that each search needs into few runs of the tests. Returns the entries of each search. */

@@ -24,9 +24,11 @@ IS_SERVED = SETTINGS["isServed"]
 WANTED = SETTINGS.get("entry", {}).get("operations", [])
 TESTS = SETTINGS.get("entry", {}).get("tests")
 RESUME = 80877200  # see proxy/proxy.ts
+NINJA_ROUTER = "x-ninja-router"  # the header that keeps a request with its router when it is moved to another test
 
 is_inside = contextvars.ContextVar("is_inside", default=False)
 counts, unit_tests, abandoned = collections.Counter(), [""], []
+shared_fixtures, ninja_routers = [], []
 
 
 @contextlib.contextmanager
@@ -40,8 +42,10 @@ def call(method, url, headers, read_body=bytes):
         yield outcome
         return
     test = os.environ.get("PYTEST_CURRENT_TEST", "").rpartition(" ")[0] or unit_tests[-1]
-    counts[test] += 1
-    key, token = f"{test}#{counts[test]}", is_inside.set(True)
+    # A shared fixture runs in the first test that needs it. In a run of fewer tests, its calls must not shift the others.
+    series = f"{test}#{shared_fixtures[-1]}:" if shared_fixtures else f"{test}#"
+    counts[series] += 1
+    key, token = f"{series}{counts[series]}", is_inside.set(True)
     try:
         if SETTINGS["role"] == "tests":
             yield from record(test, key, request_of(method, url, headers, read_body() if IS_SERVED else b""), outcome)
@@ -340,6 +344,52 @@ def patch_django(base):
         wrap(base.BaseHandler, "get_response_async", respond_async)
 
 
+def list_instances(class_name):
+    def init(original, self, *args, **kwargs):
+        ninja_routers.append(self)
+        original(self, *args, **kwargs)
+
+    return lambda module: wrap(getattr(module, class_name), "__init__", init)
+
+
+def patch_ninja(clients):
+    """The test clients of Django Ninja call a view without Django's handler, by a path within the view's router."""
+    from django.core.handlers.base import BaseHandler
+    from django.http import QueryDict
+
+    def ninja_call(client, request):
+        headers = {name: str(value) for name, value in lowered(request.headers.items()).items()}
+        headers[NINJA_ROUTER] = str(ninja_routers.index(client.router_or_app))
+        body = request.body or request.POST.urlencode()
+        return call(request.method, "/" + request.path.lstrip("/"), headers, lambda: body.encode() if isinstance(body, str) else body)
+
+    def chosen(outcome, client, view, request, parameters):
+        moved = outcome.get("moved")
+        if moved is not None:
+            other, body = type(client)(ninja_routers[int(moved["headers"][NINJA_ROUTER])]), body_of(moved)
+            kept = {"headers": moved["headers"], "user": request.user, "COOKIES": request.COOKIES, "body": body}
+            view, request, parameters = other._resolve(moved["method"], moved["url"], QueryDict(body), kept)
+        outcome["route"] = route_of("/" + request.path.lstrip("/").partition("?")[0], parameters)
+        # A server would apply ATOMIC_REQUESTS. Without it, a fork could show a fault that production does not have.
+        return BaseHandler().make_view_atomic(view) if "run" in SETTINGS else view, request, parameters
+
+    def noted(outcome, response):
+        outcome.update(status=response.status_code, headers=lowered(response.items()), body=response.content)
+        return response
+
+    def respond(original, self, view, request, parameters):
+        with ninja_call(self, request) as outcome:
+            return noted(outcome, original(self, *chosen(outcome, self, view, request, parameters)))
+
+    async def respond_async(original, self, view, request, parameters):
+        with ninja_call(self, request) as outcome:
+            return noted(outcome, await original(self, *chosen(outcome, self, view, request, parameters)))
+
+    if not IS_SERVED:  # A server would not know these paths.
+        wrap(clients.TestClient, "_call", respond)
+        wrap(clients.TestAsyncClient, "_call", respond_async)
+
+
 def patch_flask(app):
     def respond(original, self, environ, start_response):
         def read_body():
@@ -427,14 +477,22 @@ def patch_unittest(unittest):
 
 
 def patch_pytest(config):
-    class Selection:
+    class Plugin:
+        @config.hookimpl(hookwrapper=True)
+        def pytest_fixture_setup(self, fixturedef):
+            outer = len(shared_fixtures)
+            if fixturedef.scope != "function":
+                shared_fixtures.append(fixturedef.argname)
+            yield
+            del shared_fixtures[outer:]
+
         @config.hookimpl(tryfirst=True)  # A worker of pytest-xdist reports its tests in this hook.
         def pytest_collection_finish(self, session):
             session.items[:] = [item for item in session.items if TESTS is None or item.nodeid in TESTS]
 
     def parse(original, self, *args, **kwargs):
         original(self, *args, **kwargs)
-        self.pluginmanager.register(Selection())
+        self.pluginmanager.register(Plugin())
         # Calls are recorded one at a time anyway. One worker remains, because fixtures may ask for its name.
         if getattr(self.option, "numprocesses", None):
             self.option.numprocesses = 1
@@ -444,6 +502,9 @@ def patch_pytest(config):
 
 PATCHES = {
     "django.core.handlers.base": patch_django,
+    "ninja.main": list_instances("NinjaAPI"),
+    "ninja.router": list_instances("Router"),
+    "ninja.testing.client": patch_ninja,
     "flask.app": patch_flask,
     "starlette.applications": patch_starlette,
     "celery.app.task": patch_celery,

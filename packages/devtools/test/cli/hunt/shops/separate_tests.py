@@ -1,6 +1,6 @@
 """Each test has its own row and token, and calls one route. FRAMEWORK chooses who serves it."""
 import datetime, json, os, secrets, time
-import psycopg2
+import psycopg2, pytest
 
 db = psycopg2.connect(os.environ["DATABASE_URL"])
 db.autocommit = True
@@ -14,6 +14,8 @@ def query(sql, *values):
 
 
 def handle(action, key, token, body):
+    if action == "login":
+        return 200 if query("select token from monitor where id = %s", key) else 404
     if action == "ping":
         return 200 if query("update monitor set pings = pings + 1 where id = %s and token = %s returning 1", key, token) else 404
     if action == "expiring" and max(time.time(), datetime.datetime.now().timestamp()) > body["until"]:
@@ -41,6 +43,28 @@ if os.environ["FRAMEWORK"] == "django":
     django.setup()
     urlpatterns = [django.urls.path("<action>/<key>", view)]
     post = lambda path, json, headers: django.test.Client().post(path, json, "application/json", headers=headers)
+elif os.environ["FRAMEWORK"] == "ninja":
+    import django.conf
+
+    django.conf.settings.configure(ROOT_URLCONF=__name__)
+    django.setup()
+    import ninja.testing
+
+    def router_of(action):
+        router = ninja.Router()
+
+        @router.post("/{key}")
+        def view(request, key):
+            return django.http.JsonResponse({}, status=handle(action, key, request.headers["authorization"], json.loads(request.body)))
+
+        return router
+
+    # Each action has its own router, and the paths within them are equal.
+    routers = {action: router_of(action) for action in ("ping", "rename")}
+
+    def post(path, json, headers):
+        _, action, key = path.split("/")
+        return ninja.testing.TestClient(routers[action]).post(f"/{key}", json=json, headers=headers)
 elif os.environ["FRAMEWORK"] == "flask":
     import flask, flask_caching
 
@@ -73,6 +97,19 @@ def test_ping():
 
 def test_rename():
     send("rename", name="new")
+
+
+@pytest.fixture(scope="module")
+def login():
+    send("login")
+
+
+def test_logged_in(login):
+    pass
+
+
+def test_logged_in_again(login):
+    send("count", name="new")
 
 
 def test_locked():
