@@ -22,6 +22,7 @@ import {
   unsearchedOf,
 } from '../../hunt/report/report.ts'
 import { findingLines, summaryLines } from '../../hunt/report/terminal.ts'
+import { usesOf } from '../../hunt/uses.ts'
 import { type HuntSession, withProject } from './with-project.ts'
 import { writeReports } from './write-reports.ts'
 
@@ -204,10 +205,7 @@ async function runHunt(
     ]),
   )
   const problems = problemsOf(recording, project.serve !== undefined)
-  if (
-    predicted.length + problems.length === 0 &&
-    (outsideWrites.length > 0 || calls.some(({ commits }) => commits > 0))
-  )
+  if (predicted.length + problems.length === 0 && !writesAtomically(recording))
     problems.push('the tests wrote to the database, but there was nothing to search for races')
   const gaps = gapsOf(results)
   cache.rememberGaps(gaps)
@@ -223,6 +221,21 @@ async function runHunt(
       isRemembered: !open.includes(pair),
     })),
   }
+}
+
+/**
+ * True if nothing can come between the statements of a call that writes, because it has only one. A table that only
+ * the tests write shows that they bypass the recorded calls.
+ */
+function writesAtomically({ calls, outsideWrites }: HuntRecording): boolean {
+  const writers = calls.filter(({ commits }) => commits > 0)
+  const written = writers.flatMap((call) =>
+    usesOf(call).flatMap(({ table, writes }) => (writes ? table : [])),
+  )
+  return (
+    writers.every((call) => new Set(usesOf(call).map(({ step }) => step)).size === 1) &&
+    outsideWrites.every((table) => written.includes(table))
+  )
 }
 
 function problemsOf(

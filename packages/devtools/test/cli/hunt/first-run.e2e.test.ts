@@ -75,6 +75,36 @@ it.each([
   expect(out).toContain(expected === 2 ? 'ran in one process' : 'ran in two processes')
 })
 
+it.each([
+  ['monitor', 0],
+  ['invoice', 2],
+])('passes a request with one statement unless the tests bypass it to write %s', async (table, expected) => {
+  const { hunt, rows } = await suite(`await q('delete from ${table}')
+    const app = new Hono().post('/monitors', async (c) => c.json(await create()))
+    await app.request('/monitors', { method: 'POST' })`)
+  await rows('create table invoice ()')
+  const { code, all } = await hunt()
+  expect(code, all).toBe(expected)
+})
+
+it('does not let the timeout of a test runner fail the recording', async () => {
+  const { run, folder, url } = await suite('')
+  writeFileSync(
+    folder.file('vitest.config.mjs'),
+    'export default { test: { testTimeout: 1, hookTimeout: 1 } }',
+  )
+  writeFileSync(
+    folder.file('slow.test.mjs'),
+    `import { setTimeout } from 'node:timers/promises'
+    import { beforeAll, it } from 'vitest'
+    beforeAll(() => setTimeout(20))
+    it('waits', () => setTimeout(20))`,
+  )
+  const { all } = await run(`hunt --store ${url} -- node node_modules/vitest/vitest.mjs run slow`)
+  expect(all).toContain('no request was recorded')
+  expect(all).not.toContain('the command ended with status')
+})
+
 /** Each route has its own test, row and token. They name the row by different columns. */
 const twoTests = (encode: string, decode: string) => `
   const app = new Hono()

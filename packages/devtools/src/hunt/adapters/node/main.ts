@@ -9,6 +9,7 @@ import { isMainThread } from 'node:worker_threads'
 import { AdapterChannel } from '../../channel.ts'
 import { type AdapterSettings, SETTINGS_VARIABLE, type StopCondition } from '../../model.ts'
 import { type Adapter, type Any, wrap } from './adapter.ts'
+import { lengthenTestTimeouts } from './test-timeouts.ts'
 
 const settingsJson = process.env[SETTINGS_VARIABLE]
 /** Vitest can run test files in threads. Other threads, such as module loaders, must not be paused. */
@@ -34,6 +35,7 @@ if (settingsJson !== undefined && mayRunTests) {
   }
   adapter.channel.notify('hello', { pid: process.pid, isNode: true })
   injectIntoChildren(settingsJson)
+  lengthenTestTimeouts(process.argv)
   if (settings.role === 'tests') (await import('./recorder.ts')).startRecorder(adapter)
   else if (settings.role !== 'paused') (await import('./served.ts')).watchServer(adapter)
   else (await import('./second-run.ts')).awaitEntry(adapter, settings.entry as StopCondition)
