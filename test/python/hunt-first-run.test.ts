@@ -48,12 +48,18 @@ it.each(['django', 'ninja', 'flask', 'fastapi'])(
 )
 
 it.each([
-  ['django', 'LocMemCache'],
-  ['flask', 'SimpleCache'],
-])('confirms no race behind a lock in the cache of %s', async (framework, cache) => {
-  const { code, out, all } = await huntMonitors(framework, 'locked')
+  ['django', 'locked', 'LocMemCache'],
+  ['django', 'owned', 'LocMemCache'],
+  ['flask', 'locked', 'SimpleCache'],
+])('confirms no race behind a lock in the cache of %s: %s', async (framework, test, cache) => {
+  const { code, out, all } = await huntMonitors(framework, test)
   expect(code, all).toBe(2)
   expect(JSON.parse(out)).toMatchObject({ races: [], gaps: [{ reason: expect.stringContaining(cache) }] })
+})
+
+it('does not take a memoized value for a lock', async () => {
+  const { out, all } = await huntMonitors('django', 'memoized')
+  expect(JSON.parse(out).races, all).toHaveLength(1)
 })
 
 it('repeats the right call if a shared fixture has sent a request in an earlier test', async () => {

@@ -171,8 +171,10 @@ def watch_cache(class_name, *methods):
     """Reports the atomic operations of a cache that tests use in place of a shared one. They may be locks."""
 
     def claim(original, self, key, *args, **kwargs):
-        fills = sys._getframe(2).f_code.co_name == "get_or_set"
-        if not fills and ("run" in SETTINGS or SETTINGS["role"] == "copy"):
+        # Django's `get_or_set` calls `add`. It fills the cache if it gets a function, but a value may name the owner of a lock.
+        is_nested = sys._getframe(2).f_code.co_name == "get_or_set"
+        fills = any(callable(one) for one in (*args, *kwargs.values()))
+        if not is_nested and not fills and ("run" in SETTINGS or SETTINGS["role"] == "copy"):
             channel().call("claim", {"port": SETTINGS.get("run", {}).get("port"), "key": str(key), "cache": class_name})
         return original(self, key, *args, **kwargs)
 
@@ -238,8 +240,8 @@ PATCHES = {
     "asyncpg.connect_utils": patch_asyncpg,
     "django.db.backends.utils": patch_django_cursor,
     "sqlalchemy.engine.default": patch_sqlalchemy,
-    "django.core.cache.backends.locmem": watch_cache("LocMemCache", "add", "incr"),
-    "django.core.cache.backends.dummy": watch_cache("DummyCache", "add", "incr"),
+    "django.core.cache.backends.locmem": watch_cache("LocMemCache", "add", "incr", "get_or_set"),
+    "django.core.cache.backends.dummy": watch_cache("DummyCache", "add", "incr", "get_or_set"),
     "cachelib.simple": watch_cache("SimpleCache", "add", "inc", "dec"),
     "flask_caching.backends.nullcache": watch_cache("NullCache", "add"),
 }

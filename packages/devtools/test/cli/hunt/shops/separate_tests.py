@@ -22,10 +22,15 @@ def handle(action, key, token, body):
         return 410
     if action == "locked" and not cache.add(key, True):
         return 409
+    owner = secrets.token_hex()
+    if action == "owned" and cache.get_or_set(key, owner) != owner:
+        return 409
+    if action == "memoized":
+        cache.get_or_set(key, lambda: owner)
     row = query("select pings from monitor where id = %s and token = %s", key, token)
     if row:
         query("update monitor set name = %s, pings = %s where id = %s returning 1", body["name"], row[0] + (action != "rename"), key)
-    if action == "locked":
+    if action in ("locked", "owned"):
         cache.delete(key)
     if action == "expiring" and os.getpid() == TEST_PID and os.path.exists("recorded"):
         time.sleep(30)  # The code expires between the image and its forks.
@@ -114,6 +119,14 @@ def test_logged_in_again(login):
 
 def test_locked():
     send("locked", name="new")
+
+
+def test_owned():
+    send("owned", name="new")
+
+
+def test_memoized():
+    send("memoized", name="new")
 
 
 def test_expiring():
