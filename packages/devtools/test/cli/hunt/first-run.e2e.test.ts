@@ -131,6 +131,25 @@ it('lets routes from different tests meet, and repeats their race', async () => 
   expect(await repeat()).toMatchObject({ code: 1 })
 })
 
+it('sends a request in the test of a login, with the token of that test', async () => {
+  const { hunt } = await suite(`const app = new Hono()
+    app.post('/sign-up', async (c) => c.json({ token: btoa((await create()).id) }))
+    app.post('/ping', async (c) => {
+      await q('update monitor set pings = pings + 1 where id = $1', atob(c.req.header('authorization')))
+      return c.json({})
+    })
+    app.post('/sign-in', async (c) => {
+      const row = await q('select * from monitor where id = $1', await c.req.text().then((text) => text.replaceAll('.', '-')))
+      await q("update monitor set name = 'seen', pings = $2 where id = $1", row.id, row.pings)
+      return c.json({})
+    })
+    const signUp = async () => (await (await app.request('/sign-up', { method: 'POST' })).json()).token
+    await app.request('/ping', { method: 'POST', headers: { authorization: await signUp() } })
+    await app.request('/sign-in', { method: 'POST', body: atob(await signUp()).replaceAll('-', '.') })`)
+  const { out, all } = await hunt()
+  expect(out, all).toMatch(/RACE .*sign-in.*pings is 0\s+instead\s+of\s+1/s)
+})
+
 it('is incomplete until the team accepts that two routes did not meet', async () => {
   const { hunt, run, folder } = await suite(twoTests('btoa', 'atob'))
   expect(await run('hunt --accept-gaps early')).toMatchObject({ code: 64 })
