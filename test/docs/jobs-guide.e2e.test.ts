@@ -23,19 +23,25 @@ function saveFiles() {
   onTestFinished(() => folder.remove())
   linkPackages(folder.path, 'zod', 'libsql', 'tsx')
   writeFileSync(folder.file('package.json'), '{ "type": "module" }\n')
-  for (const { info, file, text } of blocks) if (info !== 'text') appendFileSync(folder.file(String(file)), `${text}\n`)
+  for (const { info, file, text } of blocks)
+    if (info !== 'text') appendFileSync(folder.file(String(file)), `${text}\n`)
   return folder
 }
 
 it('prints what the complete program shows', async () => {
   const env = { ...process.env, DATABASE_URL: undefined }
-  const { stdout } = await promisify(execFile)(process.execPath, ['--import', 'tsx', 'main.ts'], { cwd: saveFiles().path, env })
+  const { stdout } = await promisify(execFile)(process.execPath, ['--import', 'tsx', 'main.ts'], {
+    cwd: saveFiles().path,
+    env,
+  })
   expect(stdout.trim()).toBe(blocks.find(({ info }) => info === 'text')?.text)
 })
 
 it.each(storeKinds)('runs each example on %s', async (kind) => {
   const statuses = [429, 410]
-  const server = createServer((_, response) => response.writeHead(statuses.shift() ?? 200, { 'retry-after': '3600' }).end())
+  const server = createServer((_, response) =>
+    response.writeHead(statuses.shift() ?? 200, { 'retry-after': '3600' }).end(),
+  )
   await once(server.listen(0, '127.0.0.1'), 'listening')
   await using fresh = await freshHoldfast(kind)
   vi.stubEnv('DATABASE_URL', fresh.url)
@@ -63,7 +69,10 @@ it.each(storeKinds)('runs each example on %s', async (kind) => {
     await fresh.query(statement)
 
   const inHours = (hours: number) => new Date(Date.now() + hours * HOUR)
-  expect([await jobs.scheduleReminder('m', inHours(1)), await jobs.scheduleReminder('m', inHours(3))]).toEqual([true, true])
+  expect([
+    await jobs.scheduleReminder('m', inHours(1)),
+    await jobs.scheduleReminder('m', inHours(3)),
+  ]).toEqual([true, true])
   expect([await printedAfter(2 * HOUR), await printedAfter(2 * HOUR)]).toEqual([[], ['m begins soon']])
   expect(await jobs.scheduleReminder('m', inHours(9))).toBe(false)
 
@@ -73,10 +82,15 @@ it.each(storeKinds)('runs each example on %s', async (kind) => {
   await printedAfter(HOUR)
   expect(await fresh.query('select last_error from hooks')).toEqual([{ last_error: 'status 410' }])
 
-  await expect(thumbnail.start(hf, { path: 'a', width: 0 })).rejects.toMatchObject({ code: 'PAYLOAD_INVALID' })
+  await expect(thumbnail.start(hf, { path: 'a', width: 0 })).rejects.toMatchObject({
+    code: 'PAYLOAD_INVALID',
+  })
 
   const { id } = await sync.start(hf, { tenant: 't', id: 'a' })
-  expect([(await sync.start(hf, { tenant: 't', id: 'a' })).isNew, await jobs.stateOf(id)]).toEqual([false, 'waiting'])
+  expect([(await sync.start(hf, { tenant: 't', id: 'a' })).isNew, await jobs.stateOf(id)]).toEqual([
+    false,
+    'waiting',
+  ])
   expect(await printedAfter(0)).toEqual(['synced a'])
   expect((await jobs.syncsOf('t/a')).items).toMatchObject([{ id, state: 'completed' }])
 
@@ -90,15 +104,22 @@ it.each(storeKinds)('runs each example on %s', async (kind) => {
   await importPages.start(hf, ['one', 'two', 'three'], { id: 'resumed' })
   const primes = await countPrimes.start(hf, 100)
   await worker.drain()
-  expect([await fresh.query('select text from pages'), await primes.result()]).toEqual([[{ text: 'two' }, { text: 'three' }], 25])
+  expect([await fresh.query('select text from pages'), await primes.result()]).toEqual([
+    [{ text: 'two' }, { text: 'three' }],
+    25,
+  ])
 
   // Each jump of the clock leaves one tick to run.
   const scheduled = hf.worker([jobs.digests, digest])
   const { nowMs } = await createAdmin(hf).now()
-  await fresh.query(`insert into digests values ('ada', ${HOUR}, ${nowMs + HOUR}), ('bob', ${24 * HOUR}, ${nowMs + 2 * HOUR})`)
+  await fresh.query(
+    `insert into digests values ('ada', ${HOUR}, ${nowMs + HOUR}), ('bob', ${24 * HOUR}, ${nowMs + 2 * HOUR})`,
+  )
   expect(await printedAfter(30 * MINUTE, scheduled)).toEqual([])
   expect(await printedAfter(HOUR, scheduled)).toEqual(['digest for ada'])
   expect((await printedAfter(5 * HOUR, scheduled)).sort()).toEqual(['digest for ada', 'digest for bob'])
   expect(await printedAfter(MINUTE, scheduled)).toEqual([])
-  expect(await printedAfter(24 * HOUR, hf.worker([jobs.nightly]))).toEqual([expect.stringMatching(/^report of .*T0[12]:00/)])
+  expect(await printedAfter(24 * HOUR, hf.worker([jobs.nightly]))).toEqual([
+    expect.stringMatching(/^report of .*T0[12]:00/),
+  ])
 })

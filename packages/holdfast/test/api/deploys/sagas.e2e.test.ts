@@ -108,7 +108,7 @@ describe.each(storeKinds)('sagas in a deploy on %s', (kind) => {
     expect(await checkUpgrade(hf, [order])).toEqual({ checked: 1, problems: [] })
   })
 
-  it.each(['step', 'transaction', 'compensation', 'handler'])(
+  it.each(['step', 'transaction', 'pivot', 'compensation', 'handler'])(
     'costs a %s no attempt to be stopped seven times',
     async (what) => {
       const { hf, url, orders } = await freshShop(kind)
@@ -120,6 +120,7 @@ describe.each(storeKinds)('sagas in a deploy on %s', (kind) => {
       }
       const job = hf.saga('export', async (s) => {
         if (what === 'step') return s.step('write', work, { retry })
+        if (what === 'pivot') return void (await s.pivot('write', work, { retry }))
         if (what === 'transaction') return s.transaction('write', (_, context) => work(context), { retry })
         await s.step('write', () => {}, { compensate: work })
         throw new Error('undo')

@@ -178,7 +178,10 @@ it('finds definitions in arrays, Maps, Sets and object literals, also if they ar
   const ran: string[] = []
   const jobs = new Map<string, ReturnType<Hf['job']>>()
   function define(hf: Hf, name: string) {
-    jobs.set(name, hf.job(name, () => void ran.push(name)))
+    jobs.set(
+      name,
+      hf.job(name, () => void ran.push(name)),
+    )
     return jobs.get(name)
   }
   const queues = provider('queues', (hf) => {
@@ -207,5 +210,7 @@ it("keeps the subject and the cause in the message for NestJS's logger, which ma
   const mail = hf.job('mail', () => Promise.reject(new Error('no route')), { retry: { maxAttempts: 1 } })
   await mail.start(hf, undefined, { id: 'a' })
   await hf.worker([mail]).drain()
-  expect(messages).toEqual([expect.stringMatching(/^job failed and gave up.*\(job=a, name=mail.*: no route$/)])
+  expect(messages).toEqual([
+    expect.stringMatching(/^job failed and gave up.*\(job=a, name=mail.*: no route$/),
+  ])
 })

@@ -1,5 +1,7 @@
 import * as v from 'valibot'
 import { isHoldfastError } from '../../../core/errors/errors.ts'
+import { askedDelayMs, backoffMs } from '../../../core/time/backoff.ts'
+import type { Clock } from '../../../core/time/clock.ts'
 import { functionOf } from '../../../core/validation/option-schemas.ts'
 import { type RetryOptions, retryOption } from '../../../core/validation/retry-option.ts'
 
@@ -53,6 +55,11 @@ export function isFinal(error: unknown, policy: ResolvedPolicy): boolean {
   return (
     final === true || (typeof code === 'string' && FINAL_CODES.has(code)) || policy.isFinal?.(error) === true
   )
+}
+
+/** Returns the delay after a failed attempt: the back-off, or the longer delay that the error asks for. */
+export function retryDelayMs(error: unknown, attempt: number, policy: ResolvedPolicy, clock: Clock): number {
+  return Math.max(backoffMs(attempt, policy, clock), askedDelayMs(error))
 }
 
 /** True if the error guarantees that the attempt had no effect. */

@@ -29,7 +29,7 @@ import { type AttemptContext, type AttemptPhase, laterContext } from '../attempt
 import type { CompensationContext } from '../definition.ts'
 import { never } from '../execution/active-calls.ts'
 import { type BranchPosition, isDelivered, type PositionedCall } from '../execution/branch-position.ts'
-import { compensateCalls, neverAborted, owesCompensation } from '../execution/compensate.ts'
+import { compensateCalls, owesCompensation } from '../execution/compensate.ts'
 import { attemptWithRetries } from '../execution/retry-loop.ts'
 import type { Reversal } from '../execution/reversal.ts'
 import { CAUGHT_UP, REPLAYED } from '../execution/timeline.ts'
@@ -202,7 +202,7 @@ async function attemptUntilSettled(
   const { position } = row
   await run.mayBegin(call.row === undefined ? REPLAYED : CAUGHT_UP, branch.signal)
   if (run.env.dry) return never()
-  // A running pivot cannot be aborted, unless an operator has forced the saga to compensate.
+  // A running pivot cannot be cancelled, unless an operator has forced the saga to compensate.
   const isPivot = row.kind === 'pivot' && !branch.signal.aborted
   if (isPivot) run.cancellation.beginPivot()
   const phase: AttemptPhase = row.kind === 'tcc' ? 'try' : 'do'
@@ -210,7 +210,7 @@ async function attemptUntilSettled(
     policy: spec.doPolicy,
     stores: spec.stores,
     timeoutMs: spec.timeoutMs,
-    signal: isPivot ? neverAborted() : branch.signal,
+    signal: isPivot ? run.dropSignal : branch.signal,
   }
   const attempted = await attemptWithRetries(run, row, phase, bounds, (context, supervisor) =>
     attemptAndEncode(spec, context, row, supervisor),

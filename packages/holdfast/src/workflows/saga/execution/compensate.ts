@@ -162,7 +162,7 @@ async function compensateOne(run: SagaRun, position: string): Promise<boolean> {
       run,
       row,
       phase,
-      { ...reversal, signal: neverAborted() },
+      { ...reversal, signal: run.dropSignal },
       (context, supervisor) => compensate?.(context, found.result, row, supervisor),
     )
     if (tried.kind === 'failed') {
@@ -242,7 +242,7 @@ export async function confirmAll(run: SagaRun): Promise<boolean> {
       run,
       row,
       'confirm',
-      { ...reversal, signal: neverAborted() },
+      { ...reversal, signal: run.dropSignal },
       async (context) => {
         await reversal.confirm?.(context, decodeResult(row.result))
       },

@@ -1,13 +1,18 @@
 import { errorJson, parseError, recordError } from '../../../core/error-record.ts'
 import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
-import { askedDelayMs, backoffMs } from '../../../core/time/backoff.ts'
 import { CLOCK_TOLERANCE_MS } from '../../../core/time/clock-tolerance.ts'
 import type { Evidence } from '../../../primitives/callback/blame.ts'
 import { runApplicationCode, type Supervisor } from '../../../primitives/callback/run-application-code.ts'
 import { isPlausibleEpoch } from '../../../primitives/lease/raise-epoch.ts'
 import type { Store } from '../../../store/store.ts'
 import { type Attempt, attemptKey } from '../attempts/late-attempts.ts'
-import { isFinal, isNotApplied, isUnavailable, type ResolvedPolicy } from '../attempts/retry-policy.ts'
+import {
+  isFinal,
+  isNotApplied,
+  isUnavailable,
+  type ResolvedPolicy,
+  retryDelayMs,
+} from '../attempts/retry-policy.ts'
 import {
   AbortedError,
   type AttemptContext,
@@ -94,7 +99,7 @@ export async function attemptWithRetries<T>(
     if (signal.aborted || failures >= policy.maxAttempts || isFinal(error, policy))
       return { kind: 'failed', error, unknown }
     rules.reportRetry(error, counts, attempt)
-    const delayMs = Math.max(backoffMs(attempt, policy, env.store.clock), askedDelayMs(error))
+    const delayMs = retryDelayMs(error, attempt, policy, env.store.clock)
     row = run.put({
       ...row,
       attempts: attempt,

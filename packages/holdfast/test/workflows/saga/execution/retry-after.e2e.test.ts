@@ -1,6 +1,8 @@
 /** Tests the `Retry-After` header of a busy participant, over real HTTP. */
 import { createServer, type RequestListener } from 'node:http'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { until } from '../../../../../../test/support/wait.ts'
+import { sql } from '../../../../src/store/sql/sql.ts'
 import type { SagaContext } from '../../../../src/workflows/saga/definition.ts'
 import type { SagaRunner } from '../../../../src/workflows/saga/runner/runner.ts'
 import { listen } from '../../participant/listen.ts'
@@ -73,15 +75,32 @@ describe.concurrent('Retry-After', () => {
     expect(participant.gapMs('compensate')).toBeGreaterThanOrEqual(990)
   })
 
-  // Without the cap, these values could delay the retry for an hour or forever.
-  it.each(['3600', 'Fri, 31 Dec 2100 23:59:59 GMT', 'whenever'])(
-    'never delays a retry for longer than maxDelayMs: %s',
-    async (retryAfter) => {
-      await using participant = await serve((answer) => {
-        answer.writeHead(503, { 'retry-after': retryAfter }).end()
-      })
-      const input = { url: participant.url, maxDelayMs: 20 }
-      expect(await call.run(journal.store, input, { id: retryAfter })).toBe(1)
-    },
-  )
+  it('wins over maxDelayMs', async () => {
+    await using participant = await serve((answer) => {
+      answer.writeHead(503, { 'retry-after': '1' }).end()
+    })
+    expect(await call.run(journal.store, { url: participant.url, maxDelayMs: 20 })).toBe(1)
+    expect(participant.gapMs('do')).toBeGreaterThanOrEqual(990)
+  })
+
+  it('delays a retry for twelve hours at most', async () => {
+    await using participant = await serve((answer) => {
+      answer.writeHead(503, { 'retry-after': 'Fri, 31 Dec 2100 23:59:59 GMT' }).end()
+    })
+    await call.start(journal.store, { url: participant.url }, { id: 'far' })
+    const dueAtMs = await until(async () => {
+      const [row] = await journal.store.read<{ due_at_ms: number }>(
+        sql`select due_at_ms from ${journal.store.table('saga')} where id = 'far' and held_epoch is null and epoch > 0`,
+      )
+      return row && Number(row.due_at_ms)
+    })
+    expect((dueAtMs - Date.now()) / 3_600_000).toBeCloseTo(12, 0)
+  })
+
+  it('is ignored if it cannot be read', async () => {
+    await using participant = await serve((answer) => {
+      answer.writeHead(503, { 'retry-after': 'whenever' }).end()
+    })
+    expect(await call.run(journal.store, { url: participant.url })).toBe(1)
+  })
 })

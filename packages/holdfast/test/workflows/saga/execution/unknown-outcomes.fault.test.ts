@@ -140,7 +140,9 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
     let one = untilCrash
     const begun = deferred<void>()
     const pay = saga('pay', async (s) => {
-      await s.step('one', ({ signal }) => notifyThenRun(begun, () => one(signal)), { compensate: () => void undone.push('one') })
+      await s.step('one', ({ signal }) => notifyThenRun(begun, () => one(signal)), {
+        compensate: () => void undone.push('one'),
+      })
       try {
         await s.receive('never')
       } catch {
