@@ -7,10 +7,12 @@ import express from 'express'
 import type { Browser, Page } from 'playwright-core'
 import { afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { type BadNight, startBadNight } from '../../../../../scripts/studio/bad-night.ts'
+import { freshHoldfast } from '../../../../../test/support/fresh-holdfast.ts'
 import { twoPhaseOn } from '../../../../../test/support/on-store.ts'
 import { startPostgres } from '../../../../../test/support/postgres-server.ts'
 import { freshStore } from '../../../../../test/support/stores.ts'
 import type { StudioOptions } from '../../../src/admin/studio/options.ts'
+import { createStudio } from '../../../src/api/admin.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
@@ -400,6 +402,68 @@ describe('actions', () => {
     expect(await rowsIn('pg_prepared_xacts')).toBe(0)
     expect(await night.bank.store.query('select cents from payout')).toEqual([{ cents: 4250 }])
     expect(await command.stop()).toBe(0)
+  })
+})
+
+describe('the dialog of a retry', () => {
+  const refuse = (message: string) =>
+    Promise.reject(Object.assign(new Error(message), { final: true, outcome: 'not-applied' }))
+
+  it('retries a failed job without a question', async () => {
+    await using fresh = await freshHoldfast('sqlite')
+    const { hf } = fresh
+    let isBroken = true
+    const mail = hf.job('mail', () => (isBroken ? refuse('the mailbox is full') : 'sent'))
+    const worker = hf.worker([mail])
+    const job = await mail.start(hf, undefined, { id: 'mail-1' })
+    await worker.drain()
+    using server = await listen(createStudio(hf, { authorize: () => 'ada' }))
+    await page.goto(`${server.url}#/sagas?id=mail-1`)
+    await page.getByRole('heading', { name: /the mailbox is full/ }).waitFor()
+    await button('Retry').click()
+    await see('This applies to 1 job')
+    expect(await page.locator('dialog input').count()).toBe(0)
+    await confirm('Retry 1 job')
+    isBroken = false
+    await worker.drain()
+    expect(await job.result()).toBe('sent')
+  })
+
+  it('needs consent to each repeat, and asks again after the first step has changed', async () => {
+    await using fresh = await freshHoldfast('sqlite')
+    const { hf } = fresh
+    const calls: string[] = []
+    const order = hf.saga('order', async (s) => {
+      for (const name of ['log in', 'check']) await s.step(name, () => calls.push(name))
+      await s.step('reserve', () => calls.push('reserve'), { compensate: () => calls.push('release') })
+      await s.step('mail', () => calls.push('mail'))
+      await s.step('charge', () => calls.includes('release') || refuse('the card was declined'))
+    })
+    const worker = hf.worker([order])
+    const handle = await order.start(hf, undefined, { id: 'order-17' })
+    await worker.drain()
+    const before = calls.length
+    using server = await listen(createStudio(hf, { authorize: () => 'ada' }))
+    await page.goto(`${server.url}#/sagas?id=order-17`)
+    const consent = (step: string) => page.getByLabel(`“${step}” may take effect a second time`)
+
+    await button('Retry').click()
+    await consent('mail').waitFor()
+    expect(await page.locator('dialog').textContent()).not.toContain('--accept-repeat')
+    expect(await button('Retry 1 saga').count()).toBe(0)
+    await consent('mail').check()
+    await button('Retry 1 saga').waitFor()
+
+    await page.getByLabel('First step to run again').selectOption('check')
+    await consent('check').check()
+    expect(await consent('mail').isChecked()).toBe(false)
+    await page.getByText('Counting…').waitFor({ state: 'detached' })
+    expect(await button('Retry 1 saga').count()).toBe(0)
+    await consent('mail').check()
+    await see('Check these effects first')
+    await confirm('Retry 1 saga')
+    await worker.drain()
+    expect([await handle.state(), calls.slice(before)]).toEqual(['completed', ['check', 'reserve', 'mail']])
   })
 })
 

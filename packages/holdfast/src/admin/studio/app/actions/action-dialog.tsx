@@ -124,20 +124,32 @@ function ConfirmationStep({
   const { verb, confirmVerb = verb, noun, isRisky } = wordsOf(intent)
   const [result, setResult] = useState<ApiResult<ActionPlan> | undefined>(undefined)
   const [choice, setChoice] = useState<SagaChoice>({})
+  // These stay while the action is planned again, so that no box moves under the operator's pointer.
+  const [repeats, setRepeats] = useState<readonly string[]>([])
   useEffect(() => {
     let isCurrent = true
     setResult(undefined)
-    void call<ActionPlan>({ do: 'plan' }, { action, filter, ...values, ...choice }).then(
-      (planned) => isCurrent && setResult(planned),
-    )
+    void call<ActionPlan>({ do: 'plan' }, { action, filter, ...values, ...choice }).then((planned) => {
+      if (!isCurrent) return
+      setResult(planned)
+      const asked = planned.failure ? undefined : repeatsOf(intent, planned.value)
+      if (asked !== undefined) setRepeats(asked)
+    })
     return () => {
       isCurrent = false
     }
   }, [choice])
-  const plan = result?.failure ? undefined : result?.value
+  const planned = result?.failure ? undefined : result?.value
+  // A refusal that only asks for consent is shown as its boxes.
+  const plan = repeatsOf(intent, planned) === undefined ? planned : undefined
+  function chooseStep(chosen: SagaChoice): void {
+    setRepeats([])
+    setChoice(chosen)
+  }
   return (
     <>
-      <StepChoice action={action} steps={steps} choice={choice} onChange={setChoice} />
+      <StepChoice action={action} steps={steps} choice={choice} onChange={chooseStep} />
+      <RepeatChoice repeats={repeats} choice={choice} onChange={setChoice} />
       {!result && <p role="status">Counting…</p>}
       {result?.failure && (
         <p class="notice bad" role="alert">
@@ -166,9 +178,6 @@ function ConfirmationStep({
           <pre>{plan.refused.sample.map(({ id, reason }) => `${id} ${reason}`).join('\n')}</pre>
         </>
       )}
-      {'ids' in filter && filter.ids?.length === 1 && (
-        <RepeatChoice repeats={plan?.refused?.sample[0]?.repeats} choice={choice} onChange={setChoice} />
-      )}
       {plan?.warnings && (
         <>
           <p class="notice warn">Check these effects first:</p>
@@ -188,6 +197,11 @@ function ConfirmationStep({
       </footer>
     </>
   )
+}
+
+/** Returns the repeats for which a plan needs consent. An operator gives that for one saga at a time. */
+function repeatsOf({ filter }: Intent, plan: ActionPlan | undefined): readonly string[] | undefined {
+  return 'ids' in filter && filter.ids?.length === 1 ? plan?.refused?.sample[0]?.repeats : undefined
 }
 
 function describeField([name, value]: [string, unknown]): [string, string] {

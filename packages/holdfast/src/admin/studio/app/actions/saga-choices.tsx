@@ -41,11 +41,8 @@ export function StepChoice({
   )
 }
 
-export function RepeatChoice({
-  repeats,
-  choice,
-  onChange,
-}: Props & { repeats: readonly string[] | undefined }) {
+export function RepeatChoice({ repeats, choice, onChange }: Props & { repeats: readonly string[] }) {
+  if (repeats.length === 0) return null
   const { acceptRepeats: accepted = [] } = choice
   const toggle = (step: string): void =>
     onChange({
@@ -56,7 +53,10 @@ export function RepeatChoice({
     })
   return (
     <>
-      {(repeats ?? accepted).map((step) => (
+      <p class="notice warn">
+        These calls were not compensated. To continue, check each effect and accept it:
+      </p>
+      {repeats.map((step) => (
         <label key={step} class="choice">
           <input type="checkbox" checked={accepted.includes(step)} onChange={() => toggle(step)} /> “{step}”
           may take effect a second time
