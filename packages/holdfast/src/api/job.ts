@@ -2,7 +2,7 @@
 import * as v from 'valibot'
 import { isHoldfastError } from '../core/errors/errors.ts'
 import { checkArguments, isFunction, isName } from '../core/validation/arguments.ts'
-import type { Stored } from '../core/validation/codec.ts'
+import { decodeResult, type Stored } from '../core/validation/codec.ts'
 import {
   ageMs,
   durationMs,
@@ -14,6 +14,7 @@ import { CONSUMER_RETRY } from '../messaging/inbox/retry-policy.ts'
 import { type RetryPolicy, retryPolicy } from '../workflows/saga/attempts/retry-policy.ts'
 import type { AttemptContext } from '../workflows/saga/attempts/single-attempt.ts'
 import type { SagaContext, StartOptions } from '../workflows/saga/definition.ts'
+import { encodeSagaResult } from '../workflows/saga/journal/value.ts'
 import type { Internals } from './internals.ts'
 import { createDefinition, type SagaDefinition, type SagaOptions, SagaSchema, StartSchema } from './saga.ts'
 
@@ -43,7 +44,7 @@ export interface JobOptions<Input> extends Omit<SagaOptions<Input>, 'timeoutMs'>
    * Runs after the last attempt has failed or `totalTimeoutMs` has passed, and before the job ends as `failed`. It does
    * not run after a cancellation. It survives a crash and is retried if it throws, so it runs at least once, always
    * with the same `key`. `error` has the name, message, code and causes of the thrown error, but not its class.
-   * Default: none.
+   * `attempt` counts the attempts of `onFailure` itself. Default: none.
    */
   readonly onFailure?: (error: Error, context: JobContext & { readonly input: Input }) => unknown
 }
@@ -85,8 +86,10 @@ export function defineJob<Tx, Input, Output>(
   )
   const step = { timeoutMs, retry: retry as RetryPolicy }
   async function code(s: SagaContext, input: Input): Promise<unknown> {
+    // Each attempt gets a copy. Otherwise a retry would miss the items that a failed attempt took out of its input.
+    const text = encodeSagaResult(`input of job "${name}"`, input)
     try {
-      return await s.step('run', (context) => work(input, jobContext(context)), step)
+      return await s.step('run', (context) => work(decodeResult(text) as Input, jobContext(context)), step)
     } catch (error) {
       throw isHoldfastError(error, 'SAGA_STEP_FAILED') ? error.cause : error
     }

@@ -210,6 +210,20 @@ describe.each(storeKinds)('a job on %s', (kind) => {
     expect(lines.join()).not.toMatch(/"saga|a saga|a step/)
   })
 
+  it('gives each attempt the original input, whatever an earlier one has done to it', async () => {
+    const { hf } = await freshShop(kind)
+    const sent = new Set<string>()
+    const job = hf.job('mail', async (input: { to: string[]; at: Date }, { attempt }) => {
+      for (let to = input.to.shift(); to !== undefined; to = input.to.shift()) {
+        if (to === 'bob' && attempt === 1) await fail()
+        sent.add(`${to} ${input.at.getTime()}`)
+      }
+    })
+    await hf.worker([job]).start()
+    await job.run({ to: ['ada', 'bob', 'cy'], at: new Date(7) })
+    expect([...sent]).toEqual(['ada 7', 'bob 7', 'cy 7'])
+  })
+
   it('runs onFailure after its total time limit, but not after a cancellation', async () => {
     const { hf } = await freshShop(kind)
     const failures: string[] = []
