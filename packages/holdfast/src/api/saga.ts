@@ -59,7 +59,10 @@ export interface SagaOptions<Input> {
   readonly concurrency?: number
   /** The maximum number that run concurrently in one worker, for example to protect its memory. Default: no limit. */
   readonly concurrencyPerWorker?: number
-  /** Groups sagas for `concurrencyPerKey`, `rate`, lists and erasure, for example by customer. Default: a single group. */
+  /**
+   * Groups sagas for `concurrencyPerKey`, `rate`, lists and erasure, for example by customer. Returns up to 400
+   * characters. Default: a single group.
+   */
   readonly key?: (input: Input) => string
   /** The maximum number of sagas with the same `key` that run concurrently. Default: no limit. */
   readonly concurrencyPerKey?: number

@@ -1,12 +1,13 @@
 import type { SagaGroup, SagaSummary } from '../../admin/api/model/sagas.ts'
+import { isWaitingJob } from '../../admin/api/waiting-job.ts'
 import { printAge } from '../../core/text/print-age.ts'
 import { FILTER_STATES } from './filters.ts'
 import { truncateToLine } from './one-line.ts'
 
 export function printSagaList(sagas: readonly SagaSummary[], nowMs: number): string[] {
-  return sagas.flatMap(({ id, name, state, startedAtMs, why }) => [
-    `${id}  ${name}  ${state}  ${printAge(Math.max(0, nowMs - startedAtMs))}`,
-    `  ${truncateToLine(why, 200)}`,
+  return sagas.flatMap((saga) => [
+    `${saga.id}  ${saga.name}  ${isWaitingJob(saga) ? 'waiting' : saga.state}  ${printAge(Math.max(0, nowMs - saga.startedAtMs))}`,
+    `  ${truncateToLine(saga.why, 200)}`,
   ])
 }
 

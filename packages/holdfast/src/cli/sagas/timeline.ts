@@ -1,4 +1,5 @@
 import type { SagaDetailsView, TimelineEntry } from '../../admin/api/model/sagas.ts'
+import { isWaitingJob } from '../../admin/api/waiting-job.ts'
 import { plural } from '../../core/text/plural.ts'
 import { printAge } from '../../core/text/print-age.ts'
 import { alignColumns } from '../text-table.ts'
@@ -18,11 +19,12 @@ const MARKS: Readonly<Record<string, string>> = {
 
 /** Formats a saga as a summary followed by one line per call. Times are relative to the saga's start. */
 export function printSagaTimeline(saga: SagaDetailsView): string[] {
+  const state = isWaitingJob(saga) ? 'waiting' : saga.state
   const head = alignColumns([
     [saga.isJob ? 'job' : 'saga', saga.name],
     ['id', saga.id],
     ...(saga.key === null ? [] : [['key', saga.key]]),
-    ['state', `${saga.state}${saga.cancelRequested && saga.endedAtMs === null ? ' (cancel requested)' : ''}`],
+    ['state', `${state}${saga.cancelRequested && saga.endedAtMs === null ? ' (cancel requested)' : ''}`],
     ['started', new Date(saga.startedAtMs).toISOString()],
     ...(saga.endedAtMs === null ? [] : [['ended', `${new Date(saga.endedAtMs).toISOString()}`]]),
     ...(saga.parentId === null ? [] : [['child of', saga.parentId]]),

@@ -8,6 +8,7 @@ import * as v from 'valibot'
 import { describe, expect, it, vi } from 'vitest'
 import { storeKinds } from '../../../../../test/support/stores.ts'
 import { until } from '../../../../../test/support/wait.ts'
+import { deferred } from '../../../src/core/time/deferred.ts'
 import { holdfast } from '../../cli/run.ts'
 import { freshShop } from '../messages/shop.ts'
 
@@ -94,6 +95,35 @@ describe.each(storeKinds)('a start on %s', (kind) => {
     expect(
       (await holdfast(['sagas', 'list', '--key', 'bob', '--json', '--store', url])).json().sagas,
     ).toHaveLength(1)
+  })
+
+  it.each([
+    ['a NUL', 'a\0'],
+    ['401 characters', 'x'.repeat(401)],
+    ['a promise', Promise.resolve('a')],
+  ])('refuses a key with %s, and leaves the transaction usable', async (_, key) => {
+    const { hf, job, sent, worker } = await scene({ key: (input: string) => (input === 'bad' ? key : '') })
+    await hf.transaction(async (tx) => {
+      await expect(async () => job.start(tx, 'bad')).rejects.toThrow(
+        /^start of job "remind": the result of key/,
+      )
+      await job.start(tx, 'good')
+    })
+    await worker.drain()
+    expect(sent).toEqual(['good'])
+  })
+
+  it('is waiting for the commands too, which say how to run it after a cancellation', async () => {
+    const { url, hf, job } = await scene()
+    const handle = await job.start(hf, 1, { id: 'a', delayMs: HOUR })
+    const printed = async (...args: string[]) => {
+      const { out, err } = await holdfast(['sagas', ...args, '--store', url])
+      return (out + err).replace(/\s+/g, ' ')
+    }
+    expect(await printed('list')).toContain('a remind waiting')
+    expect(await printed('show', 'a')).toContain('state waiting')
+    await handle.cancel()
+    expect(await printed('retry', 'a')).toContain('is cancelled, and has made no call; start it again')
   })
 
   it('takes an instant for every delay, and the past means now', async () => {
@@ -242,6 +272,40 @@ it('runs a debounced job while overlapping transactions keep its key locked', as
   expect(last).toBeLessThan(100)
   const [page] = await hf.transaction((tx) => tx.query<{ change: number }>('select change from page'))
   await until(() => runs.at(-1) === page?.change)
+})
+
+it('moves a job again after waiting for a transaction that has moved it', async () => {
+  const { hf } = await freshShop('postgres')
+  const sent: string[] = []
+  const job = hf.job('remind', (input: string) => void sent.push(input))
+  const handle = await job.start(hf, 'old', { id: 'a', delayMs: HOUR })
+  const move = (input: string, beforeCommit?: () => Promise<unknown>) =>
+    hf.transaction(async (tx) => {
+      await handle.cancel({ tx })
+      const { isNew } = await job.start(tx, input, { id: 'a' })
+      await beforeCommit?.()
+      return isNew
+    })
+  const isBlocked = async () => {
+    const waiting = await hf.transaction((tx) =>
+      tx.query(
+        "select 1 from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'",
+      ),
+    )
+    return waiting.length > 0
+  }
+  const [moved, secondWaits] = [deferred<void>(), deferred<void>()]
+  const first = move('first', () => {
+    moved.resolve()
+    return secondWaits.promise
+  })
+  await moved.promise
+  const second = move('second')
+  await until(isBlocked)
+  secondWaits.resolve()
+  expect(await Promise.all([first, second])).toEqual([true, true])
+  await hf.worker([job]).drain()
+  expect(sent).toEqual(['second'])
 })
 
 it('takes an instant from SQL', async () => {

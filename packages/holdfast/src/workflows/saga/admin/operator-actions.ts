@@ -75,6 +75,8 @@ async function lockTree(tx: Transaction, id: string): Promise<JournalTree> {
 
 function decideRetry(saga: JournalTree, from: string | undefined, accepted?: readonly string[]): Decision {
   if (saga.hasEnded && saga.parentId !== null) return refuseEndedChild(saga, from)
+  if (saga.state === 'cancelled' && saga.calls.every(({ step }) => step === ''))
+    return { refusal: 'is cancelled, and has made no call; start it again instead' }
   if (from !== undefined)
     return saga.hasEnded || saga.state === 'stuck' || saga.waitsForCode
       ? approveRestart(planRetry(saga, { from }), accepted)

@@ -7,6 +7,7 @@ import type {
   SagaSummary,
   SagaWait,
 } from '../../../api/model.ts'
+import { isWaitingJob } from '../../../api/waiting-job.ts'
 import { Bulk } from '../actions/bulk.tsx'
 import { amount, duration, sum } from '../format.ts'
 import { Badge, Heading, Time, type Tone } from '../parts/basics.tsx'
@@ -43,10 +44,10 @@ export const WAITS: Record<SagaWait, string> = {
 type SagaStatusFields = Pick<SagaSummary, 'state' | 'waitsFor'> &
   Partial<Pick<SagaSummary, 'cause' | 'isJob'>>
 
-export function statusOf({ state, waitsFor, cause, isJob }: SagaStatusFields): { title: string; tone: Tone } {
+export function statusOf(saga: SagaStatusFields): { title: string; tone: Tone } {
+  const { state, waitsFor, cause } = saga
   if (state === 'failed' && cause) return { title: 'Failed', tone: 'bad' }
-  if (isJob && state === 'running' && waitsFor !== 'step' && waitsFor !== 'retry')
-    return { title: 'Waiting', tone: 'plain' }
+  if (isWaitingJob(saga)) return { title: 'Waiting', tone: 'plain' }
   return state === 'running' && waitsFor === 'retry' ? { title: 'Retrying', tone: 'warn' } : STATES[state]
 }
 
