@@ -69,12 +69,14 @@ it.each(storeKinds)('runs each example on %s', async (kind) => {
     await fresh.query(statement)
 
   const inHours = (hours: number) => new Date(Date.now() + hours * HOUR)
-  expect([
-    await jobs.scheduleReminder('m', inHours(1)),
-    await jobs.scheduleReminder('m', inHours(3)),
-  ]).toEqual([true, true])
+  for (const hours of [1, 3]) await jobs.scheduleReminder('m', inHours(hours))
   expect([await printedAfter(2 * HOUR), await printedAfter(2 * HOUR)]).toEqual([[], ['m begins soon']])
-  expect(await jobs.scheduleReminder('m', inHours(9))).toBe(false)
+  await expect(jobs.scheduleReminder('m', inHours(9))).rejects.toThrow('too late')
+  // A move that comes too late must not cancel a reminder that is still being retried.
+  await jobs.scheduleReminder('n', new Date())
+  await advance(hf.worker([hf.job('remind', () => Promise.reject(new Error('down')))]), 0)
+  await expect(jobs.scheduleReminder('n', inHours(9))).rejects.toThrow('too late')
+  expect(await printedAfter(HOUR)).toEqual(['n begins soon'])
 
   await webhook.start(hf, { url, body: '{}' })
   await printedAfter(30 * MINUTE)
