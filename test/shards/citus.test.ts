@@ -166,6 +166,25 @@ it.each(
   },
 )
 
+it('serves the other stores if the worker of one has left the cluster', async () => {
+  const { connect, table, schema } = await startCluster()
+  await connect('pg').migrate()
+  await query(url, `update holdfast_citus.ranges set groupid = 9999 where store = '${schema}_2'`)
+  const shop = connect('pg')
+  const worker = shop.worker()
+  await worker.start()
+  const served: number[] = []
+  for (const id of range(0, CUSTOMERS))
+    await shop.of(id).then(
+      () => served.push(id),
+      (error) => expect(error.message).toContain(`"${schema}_2" has left`),
+    )
+  expect(served.length).toBeLessThan(CUSTOMERS)
+  await placeOrders(shop, served)
+  await expectOnce([url], table, served)
+  expect(worker.health().parts[`${schema}_2`]?.lastError).toContain('has left')
+})
+
 it('moves a store to another worker', async () => {
   const { connect, table, schema } = await startCluster(2)
   const old = connect('pg')

@@ -114,6 +114,79 @@ describe.each(storeKinds)('stores on %s', (kind) => {
   })
 })
 
+describe.each(storeKinds)('a tenant on %s', (kind) => {
+  function tenants(stores: Record<string, ReturnType<typeof holdfast>>, map = {}) {
+    const handled: string[] = []
+    const shards = createShards({ stores, ...byPrefix, ...map }, (hf) => {
+      const orders = hf.topic('orders', { events: { placed: v.string() }, key: (key) => key })
+      const job = hf.saga('job', (s) => s.sleep('wait', 10))
+      return { orders, job, work: [orders.consumer('mail', { placed: (_, key) => handled.push(key) }), job] }
+    })
+    async function place(key: string): Promise<void> {
+      const { hf, orders } = await shards.of(key)
+      await hf.transaction((tx) => orders.publish(tx, 'placed', key))
+    }
+    return { shards: closed(shards), handled, place }
+  }
+
+  it('whose database was created again stops no other, and works again after its removal', async () => {
+    const [a, b, recreated] = await databases(kind, { log: silentLog })
+    await tenants({ a: a(), b: b() }).shards.of('b1')
+
+    const { shards, handled, place } = tenants({ a: a(), b: recreated() })
+    const worker = shards.worker()
+    await shards.migrate()
+    await worker.start()
+    await place('a1')
+    await until(() => handled.includes('a1'))
+    await expect(place('b1')).rejects.toMatchObject(MISMATCH)
+    expect(await worker.drain()).toBe(false)
+    // A supervisor would restart a process that is `failed`.
+    await expect.poll(worker.health).toMatchObject({
+      state: 'waiting',
+      parts: { a: { state: 'working' }, b: { state: 'failed', lastError: expect.stringContaining('"b"') } },
+    })
+
+    await tenants({ a: a(), b: recreated() }).shards.remove('b')
+    await place('b1')
+    await until(() => handled.includes('b1') && worker.health().state === 'working')
+  })
+
+  it('is removed only without unfinished work, and then releases its keys and refuses work', async () => {
+    const [a, b] = await databases(kind, { log: silentLog })
+    const [old, { shards, place }] = [tenants({ a: a(), b: b() }), tenants({ a: a(), b: b() })]
+    await old.shards.of('b1')
+    await place('b1')
+    const { hf, job } = await shards.of('b1')
+    await job.start(hf, undefined)
+    await expect(shards.remove('b', { force: true })).rejects.toThrow('unfinished work: 1 event, 1 saga')
+    const worker = shards.worker()
+    await worker.start()
+    await worker.drain()
+    await expect(shards.remove('a')).rejects.toThrow('home')
+    await expect(shards.remove('c', { force: true })).rejects.toThrow('no store')
+
+    expect(await shards.remove('b')).toEqual({ keys: 1, unreachable: [] })
+    expect(Object.keys(worker.health().parts)).toEqual(['a'])
+    await expect(shards.of('b1')).rejects.toThrow('no store "b"')
+    await expect(old.place('b1')).rejects.toMatchObject({ outcome: 'not-applied' })
+    await expect(tenants({ a: a(), b: b() }).shards.of('b2')).rejects.toThrow('removed')
+    expect((await tenants({ a: a(), b: b() }, { storeOf: () => 'a' }).shards.of('b1')).name).toBe('a')
+  })
+
+  it('that cannot be asked for its work is removed only by force', async () => {
+    const [a, b, c] = await databases(kind, { log: silentLog })
+    const before = tenants({ a: a(), b: b(), c: c() }).shards
+    for (const key of ['b1', 'c1']) await before.of(key)
+    const { shards } = tenants({ a: a(), b: holdfast(DOWN) }, { storeOf: () => 'a' })
+    for (const name of ['b', 'c']) await expect(shards.remove(name)).rejects.toThrow('force')
+    await expect(shards.of('c1')).rejects.toMatchObject(MISMATCH)
+    expect(await shards.remove('c', { force: true })).toEqual({ keys: 1, unreachable: ['b'] })
+    expect(await shards.remove('b', { force: true })).toEqual({ keys: 1, unreachable: [] })
+    for (const key of ['b1', 'c1']) expect((await shards.of(key)).name).toBe('a')
+  })
+})
+
 describeWith(await natsServer(), 'stores that share a broker', (url) => {
   it('handle each event in one store, and receive the replies to their sagas', async () => {
     const connection = closed(await connect({ servers: url }))
@@ -232,6 +305,19 @@ it('doctor reports swapped and replaced stores, and records nothing', async () =
   expect((await run('a', 'empty', 'doctor')).out).toMatch(
     /PROBLEM.*the id of the store "b".*problems in b\n$/s,
   )
+})
+
+it('store remove has a preview, and lets a new database take the name', async () => {
+  using folder = tempFolder()
+  const run = (b: string, ...args: string[]) =>
+    runConfigured({ a: `sqlite:${folder.file('a')}`, b: `sqlite:${folder.file(b)}` }, () => args)
+  for (const args of [['migrate'], ['worker', '--drain']]) await run('b', ...args)
+  await run('new', 'migrate')
+  expect((await run('new', 'store', 'remove', 'b', '--dry-run')).out).toContain('would remove the store "b"')
+  expect((await run('new', 'doctor')).out).toContain('holdfast store remove b')
+  expect(await run('new', 'store', 'remove', 'b')).toMatchObject({ code: 0 })
+  expect((await run('new', 'worker', '--drain')).code).toBe(0)
+  expect((await run('new', 'doctor')).code).toBe(0)
 })
 
 it('check-upgrade finds the sagas of the chosen store', async () => {

@@ -12,7 +12,7 @@ import { routeCommand } from './commands/route.ts'
 import { sagaCommands } from './commands/sagas.ts'
 import { serveCommand } from './commands/serve.ts'
 import { statusCommand } from './commands/status.ts'
-import { storeCommands } from './commands/store-move.ts'
+import { storeCommands } from './commands/store.ts'
 import { studioCommand } from './commands/studio.ts'
 import { twoPhaseCommands } from './commands/two-phase.ts'
 import { workCommands } from './commands/work.ts'
@@ -68,6 +68,6 @@ export const GROUP_SUMMARIES: Readonly<Record<string, string>> = {
   fences: 'inspect and reset fencing tokens',
   replicas: 'inspect the lag and the conflicts of a replica',
   'replicas conflicts': 'inspect conflicts between concurrent writes',
-  store: 'move a store to another server',
+  store: 'move a store to another server, or remove it',
   id: 'generate and decode ids',
 }

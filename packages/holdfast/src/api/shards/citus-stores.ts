@@ -19,12 +19,13 @@ import { INTERNALS, SHARDS } from '../../core/validation/private-keys.ts'
 import { createAnchorsSql, withCitusSettings } from '../../store/migrations/citus-sql.ts'
 import { quoteBody } from '../../store/migrations/ddl.ts'
 import { DEFAULT_SCHEMA } from '../../store/migrations/private-schema.ts'
+import { PostgresEngine } from '../../store/postgres/postgres-engine.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import { HAS_CITUS } from '../../store/transaction/citus-placement.ts'
 import { SCHEMA_VERSION } from '../../store/transaction/schema-check.ts'
-import type { Holdfast } from '../holdfast.ts'
-import { internalsOf } from '../internals.ts'
+import { assembleHoldfast, type Holdfast, HoldfastOptions } from '../holdfast.ts'
+import { type Internals, internalsOf } from '../internals.ts'
 import type { FoundStores } from './create-shards.ts'
 import type { AnyStore, Layout } from './store-set.ts'
 
@@ -78,13 +79,14 @@ export function citusStores<Tx>(
   )
   const resolved = resolveOptions('citusStores', Options, options)
   const hf = resolved.open(url, { schema: resolved.schema })
-  const { store: coordinator } = internalsOf('the option open of citusStores', hf)
+  const internals = internalsOf('the option open of citusStores', hf)
+  const { store: coordinator } = internals
   return {
     [SHARDS]: {
       async find(isMigrating) {
         const keyType = await readKeyType(coordinator, resolved.table)
         if (isMigrating) await pinRanges(coordinator, resolved)
-        return layoutOf(coordinator, url, resolved, keyType)
+        return layoutOf(internals, url, resolved, keyType)
       },
       locality: (name) => readLocality(coordinator, resolved.table, name),
       close: () => hf.close(),
@@ -149,16 +151,17 @@ async function readRanges(coordinator: Store, prefix: string): Promise<Range[]> 
 }
 
 async function layoutOf(
-  coordinator: Store,
+  internals: Internals,
   url: string,
   { schema, open }: Resolved,
   keyType: string,
 ): Promise<Layout> {
+  const { store: coordinator } = internals
   const ranges = await readRanges(coordinator, schema)
   if (ranges.length === 0) throw new HoldfastError('SCHEMA_REVISION', { found: 0, needed: SCHEMA_VERSION })
   const stores: Record<string, AnyStore> = {}
   for (const { store: name, host, port } of ranges) {
-    checkArguments('citusStores', host !== null || `the worker of the store "${name}" has left the cluster`)
+    if (host === null) stores[name] ??= withoutWorker(name, internals)
     const hostname = host?.includes(':') ? `[${host}]` : host
     stores[name] ??= open(Object.assign(new URL(url), { hostname, port }).href, { schema: name })
     checkArguments(
@@ -169,6 +172,18 @@ async function layoutOf(
   const hashOf = hasher([coordinator, ...Object.values(stores).map((hf) => hf[INTERNALS].store)], keyType)
   const storeOf = (key: string) => hashOf(key).then((hash) => ranges.find(({ high }) => hash <= high)?.store)
   return { stores, home: `${schema}_1`, storeOf }
+}
+
+/** Stands in for a store whose worker has left the cluster. It reports an outage wherever the store is used. */
+function withoutWorker(name: string, { log, openBroker, brokers }: Internals): AnyStore {
+  const reason = `the worker of the store "${name}" has left the Citus cluster`
+  const connect = () => Promise.reject(new HoldfastError('STORE_UNAVAILABLE', { reason }))
+  const named = Object.fromEntries([...brokers].map(([broker, transport]) => [broker, transport.openBroker]))
+  const options = { schema: name, log, broker: openBroker, brokers: named }
+  return assembleHoldfast(
+    new PostgresEngine({ connect }),
+    resolveOptions('citusStores', HoldfastOptions, options),
+  )
 }
 
 const NEXT_NODE_MS = 500

@@ -1,11 +1,20 @@
 /** The front door for several stores. See docs/design/0053-shards.md. */
 import * as v from 'valibot'
+import { isHoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments, isFunction, isName, isObject } from '../../core/validation/arguments.ts'
-import { functionOf, resolveOptions, storedName, valueThat } from '../../core/validation/option-schemas.ts'
+import {
+  type EntriesOf,
+  flag,
+  functionOf,
+  resolveOptions,
+  storedName,
+  valueThat,
+} from '../../core/validation/option-schemas.ts'
 import { SHARDS } from '../../core/validation/private-keys.ts'
 import type { Holdfast } from '../holdfast.ts'
 import type { WorkDefinition } from '../internals.ts'
 import { type WorkerOptions, WorkerSchema } from '../worker-options.ts'
+import { type Removal, type RemoveOptions, removeStore } from './remove-store.ts'
 import { createShardsWorker, type ShardsWorker } from './shards-worker.ts'
 import { type Layout, type LayoutSource, type Member, type ShardKey, StoreSet } from './store-set.ts'
 
@@ -31,7 +40,7 @@ export interface Shards<Tx, Defined> {
   /**
    * Returns the store of a key, such as a tenant or a customer. A number counts as its decimal text.
    *
-   * The first call for a key records its store for good. A process reads that record once. Call it before you
+   * The first call for a key records its store, until `remove`. A process reads that record once. Call it before you
    * open a transaction: on SQLite, a new key is refused inside one.
    *
    * @throws SHARD_MISMATCH if the stores have recorded another store for the key
@@ -62,6 +71,20 @@ export interface Shards<Tx, Defined> {
    */
   add(name: string, hf: Holdfast<Tx>): Promise<Shard<Tx, Defined>>
   /**
+   * Removes a store, for example of a tenant that has left, and releases its keys and its name. Its database keeps
+   * its rows, but refuses all further work, so the role must own Holdfast's tables. Its `hf` is not closed.
+   *
+   * If the store's database was dropped and created again, the new one is not changed, and takes over the name.
+   *
+   * @throws CONFIG_INVALID if the store has unfinished work or is the home store, or if it cannot be asked for its
+   * work and `force` is not set. Nothing has changed.
+   * @example
+   * ```ts
+   * await shards.remove('acme')
+   * ```
+   */
+  remove(name: string, options?: RemoveOptions): Promise<Removal>
+  /**
    * Returns one worker for the `work` of all stores. `options` apply to each store.
    * @example
    * ```ts
@@ -70,8 +93,9 @@ export interface Shards<Tx, Defined> {
    */
   worker(options?: WorkerOptions): ShardsWorker
   /**
-   * Migrates every store. If one fails, the others are still migrated.
-   * @throws the first error of `hf.migrate`, or SHARD_MISMATCH
+   * Migrates every store. If one fails, the others are still migrated. A store that differs from the
+   * recorded one is logged, and refuses its keys.
+   * @throws the first error of `hf.migrate`, or SHARD_MISMATCH if every store differs
    * @example
    * ```ts
    * await shards.migrate()
@@ -96,6 +120,11 @@ const MapSchema = v.object({
   storeOf: functionOf<Layout['storeOf']>(),
   home: storedName(63),
 })
+
+const RemoveSchema = v.object({
+  force: v.optional(flag),
+  dryRun: v.optional(flag),
+} satisfies EntriesOf<RemoveOptions>)
 
 /**
  * Spreads an application over several stores. A request, its events, their handlers and its sagas all commit in the
@@ -141,9 +170,12 @@ export function createShards<Tx, Defined extends { readonly work: readonly WorkD
       const member = set.prepare('shards.add', name, hf, set.source.known as Layout)
       adding.add(name)
       await set.verify(member).finally(() => adding.delete(name))
-      set.members.set(name, member)
-      for (const begin of set.onAdded) begin(member)
+      await set.add(member)
       return shardOf(member)
+    },
+    async remove(name, options) {
+      checkArguments('shards.remove', isName('the name', name, 63))
+      return removeStore(set, name, resolveOptions('shards.remove', RemoveSchema, options))
     },
     worker(options) {
       resolveOptions('shards.worker', WorkerSchema, options)
@@ -159,7 +191,8 @@ export function createShards<Tx, Defined extends { readonly work: readonly WorkD
             member.internals.log.error('could not migrate a store', { store: member.name, error })
             errors.push(error)
           })
-      if (errors.length > 0) throw errors[0]
+      const failures = errors.filter((error) => !isHoldfastError(error, 'SHARD_MISMATCH'))
+      if (failures.length > 0 || errors.length === set.members.size) throw failures[0] ?? errors[0]
     },
     close: () => set.close(),
   }

@@ -1,20 +1,32 @@
+/**
+ * Runs one worker for each store, and supervises them, so that a store's error concerns only that store.
+ *
+ * A single worker that fails ends its process, and the process's supervisor restarts it. Here that would interrupt
+ * all other stores. So a store that has failed is shown and restarted alone, and the whole is `failed` only if every
+ * store is.
+ */
 import { consoleLog } from '../../core/diagnostics/log.ts'
-import { isPermanent } from '../../core/errors/errors.ts'
+import { isHoldfastError, isPermanent } from '../../core/errors/errors.ts'
 import { aborted, anySignal, orAbort } from '../../core/time/abort.ts'
 import { systemClock } from '../../core/time/clock.ts'
 import { resolveOptions } from '../../core/validation/option-schemas.ts'
 import { type INTERNALS, SHARDS } from '../../core/validation/private-keys.ts'
 import { type Background, background } from '../../primitives/worker/background.ts'
 import { resolveDrainTimeoutMs } from '../../primitives/worker/drain.ts'
-import { healthOfParts } from '../../primitives/worker/group.ts'
+import { every } from '../../primitives/worker/every.ts'
+import { type GroupHealth, healthOfParts } from '../../primitives/worker/group.ts'
+import type { Health } from '../../primitives/worker/health.ts'
 import type { Worker } from '../worker.ts'
 import { DrainOptions, type WorkerOptions } from '../worker-options.ts'
 import { workOf } from './shard-work.ts'
 import type { Member, StoreSet } from './store-set.ts'
 
 /**
- * One worker for all stores, with the methods of `hf.worker`. A store that is down delays only its own work:
- * `start` does not wait for it, `drain` returns false, and `health` shows it under its name.
+ * One worker for all stores, with the methods of `hf.worker`. A store that is down or has failed delays only its own
+ * work: `start` does not wait for it, `drain` returns false, and `health` shows it under its name. A store that has
+ * failed is tried again after 10 seconds.
+ *
+ * Only if every store has failed do `start` and `drain` reject, and is the state `failed`.
  */
 export interface ShardsWorker extends Omit<Worker, typeof INTERNALS> {
   readonly [SHARDS]: StoreSet
@@ -22,12 +34,22 @@ export interface ShardsWorker extends Omit<Worker, typeof INTERNALS> {
 
 /** After one store has started, `start` waits this long for the others. */
 const STRAGGLER_MS = 3_000
+const RESTART_DELAY_MS = 10_000
+const SUPERVISION = { name: 'supervise the stores', intervalMs: 1_000, isDelayed: true }
+
+type StopLimits = { readonly drainTimeoutMs?: number }
+
+interface Launch {
+  /** Checks the store, and then starts its worker. */
+  readonly part: Background
+  failedAtMs?: number
+}
 
 export function createShardsWorker(set: StoreSet, options: WorkerOptions | undefined): ShardsWorker {
   const workers = new Map<Member, Worker>()
-  /** Each part checks a store and then starts its worker. The part without a name finds the stores. */
-  const parts = new Map<string, Background>()
+  const launches = new Map<Member, Launch>()
   const since = new Date(systemClock.now())
+  let supervisor: Background | undefined
 
   function workerOf(member: Member): Worker {
     const worker = workers.get(member) ?? member.hf.worker(workOf(set, member), options)
@@ -35,35 +57,72 @@ export function createShardsWorker(set: StoreSet, options: WorkerOptions | undef
     return worker
   }
 
-  function launch(member?: Member): Background {
-    const { name = '', internals: { log = consoleLog } = {} } = member ?? {}
-    const settings = {
-      name: member ? `store "${name}"` : 'search for stores',
-      clock: systemClock,
-      log,
-      drainTimeoutMs: 0,
-    }
-    const part =
-      parts.get(name) ??
-      background(settings, async ({ stopping, started }) => {
-        await orAbort<unknown>(member ? set.verify(member) : set.open(), stopping)
-        stopping.throwIfAborted()
-        if (member) await orAbort(workerOf(member).start(), stopping)
-        else for (const found of set.members.values()) launch(found)
-        started()
-        await aborted(stopping)
-      })
-    parts.set(name, part)
-    return part
+  /** Each launch first ends the former run of the store's worker. */
+  function launch(member: Member): void {
+    const { name, internals } = member
+    const settings = { name: `store "${name}"`, clock: systemClock, log: internals.log, drainTimeoutMs: 0 }
+    const former = launches.get(member)
+    const part = background(settings, async ({ stopping, started }) => {
+      if (former) await Promise.all([former.part.stop(), workers.get(member)?.stop()])
+      await orAbort(set.verify(member), stopping)
+      stopping.throwIfAborted()
+      await orAbort(workerOf(member).start(), stopping)
+      started()
+      await aborted(stopping)
+    })
+    launches.set(member, { part })
   }
 
-  async function stop(limits?: { readonly drainTimeoutMs?: number }): Promise<void> {
+  async function end(member: Member, limits?: StopLimits): Promise<void> {
+    const part = launches.get(member)?.part
+    launches.delete(member)
+    await Promise.all([part?.stop(), workers.get(member)?.stop(limits)])
+    if (set.members.get(member.name) !== member) workers.delete(member)
+  }
+
+  /** Launches the stores that have been added, and ends those that are gone. */
+  async function follow(): Promise<void> {
+    const gone = [...launches.keys()].filter((member) => set.members.get(member.name) !== member)
+    for (const member of set.members.values()) if (!launches.has(member)) launch(member)
+    await Promise.all(gone.map((member) => end(member)))
+  }
+
+  function restartFailed(): void {
+    for (const [member, current] of launches) {
+      if (healthOf(member).state !== 'failed') continue
+      current.failedAtMs ??= systemClock.monotonic()
+      if (systemClock.monotonic() >= current.failedAtMs + RESTART_DELAY_MS) launch(member)
+    }
+  }
+
+  function healthOf(member: Member): Health {
+    const ofWorker = workers.get(member)?.health()
+    return ofWorker && ofWorker.state !== 'stopped'
+      ? ofWorker
+      : (launches.get(member) as Launch).part.health()
+  }
+
+  function supervise(): Background {
+    const log = set.inOrder()[0]?.internals.log ?? consoleLog
+    const settings = { name: 'supervisor of the stores', clock: systemClock, log, drainTimeoutMs: 0 }
+    return background(settings, async (life) => {
+      await orAbort(set.open(), life.stopping)
+      life.stopping.throwIfAborted()
+      set.onChanged.add(follow)
+      await follow()
+      life.started()
+      await every(life, SUPERVISION, async () => restartFailed())
+    })
+  }
+
+  async function stop(limits?: StopLimits): Promise<void> {
     resolveDrainTimeoutMs('worker.stop', limits, 0)
-    set.onAdded.delete(launch)
+    set.onChanged.delete(follow)
     set.closers.delete(stop)
-    const stopping = [...parts.values()].map((part) => part.stop())
-    parts.clear()
-    await Promise.all([...stopping, ...[...workers.values()].map((worker) => worker.stop(limits))])
+    const stopping = supervisor?.stop()
+    supervisor = undefined
+    const members = new Set([...launches.keys(), ...workers.keys()])
+    await Promise.all([stopping, ...[...members].map((member) => end(member, limits))])
   }
 
   // A mistake in the list is reported at once, as by hf.worker.
@@ -71,17 +130,16 @@ export function createShardsWorker(set: StoreSet, options: WorkerOptions | undef
   return {
     [SHARDS]: set,
     async start() {
-      set.onAdded.add(launch)
       set.closers.add(stop)
       const startOf = (part: Background) => part.ready.catch(() => part.done)
       const waited = new AbortController()
       try {
-        await startOf(launch())
-        const starts = [...parts].flatMap(([name, part]) => (name === '' ? [] : startOf(part)))
-        await Promise.race([
-          Promise.all(starts),
-          Promise.race(starts).then(() => systemClock.sleep(STRAGGLER_MS, waited.signal)),
-        ])
+        supervisor ??= supervise()
+        await startOf(supervisor)
+        const starts = [...launches.values()].map(({ part }) => startOf(part))
+        if (starts.length === 0) return
+        await Promise.any(starts).catch(({ errors }: AggregateError) => Promise.reject(errors[0]))
+        await Promise.race([Promise.allSettled(starts), systemClock.sleep(STRAGGLER_MS, waited.signal)])
       } catch (error) {
         await stop()
         throw error
@@ -94,29 +152,36 @@ export function createShardsWorker(set: StoreSet, options: WorkerOptions | undef
       const { timeoutMs, signal } = resolveOptions('worker.drain', DrainOptions, limits)
       const late = anySignal(AbortSignal.timeout(Math.ceil(timeoutMs)), signal)
       await orAbort(set.open(), late)
+      const failures: unknown[] = []
       const drains = set.inOrder().map((member) =>
-        orAbort(set.verify(member), late).then(
-          () => workerOf(member).drain(limits),
-          (error: { code?: string }) => {
-            if (signal?.aborted || isPermanent(error) || error.code === 'SCHEMA_REVISION') throw error
-            member.internals.log.warn('could not drain a store', { store: member.name, error })
+        orAbort(set.verify(member), late)
+          .then(() => workerOf(member).drain(limits))
+          .catch((error: unknown) => {
+            if (isPermanent(error) || isHoldfastError(error, 'SCHEMA_REVISION')) failures.push(error)
+            if (!signal?.aborted)
+              member.internals.log.warn('could not drain a store', { store: member.name, error })
             return false
-          },
-        ),
+          }),
       )
-      await Promise.allSettled(drains)
-      return !(await Promise.all(drains)).includes(false)
+      const isDrained = !(await Promise.all(drains)).includes(false)
+      if (!isDrained) signal?.throwIfAborted()
+      if (failures.length === drains.length) throw failures[0]
+      return isDrained
     },
     health() {
-      if (parts.size === 0)
+      if (supervisor === undefined)
         return { state: 'stopped', since, lastSuccess: undefined, lastError: undefined, parts: {} }
-      const named = [...parts].filter(([name]) => name !== '' || parts.size === 1)
-      return healthOfParts(
-        named.map(([name, part]) => {
-          const worker = workers.get(set.members.get(name) as Member)
-          return [name || 'stores', worker && worker.health().state !== 'stopped' ? worker : part]
-        }),
+      if (launches.size === 0) return healthOfParts([['stores', supervisor]])
+      return confined(
+        healthOfParts(
+          [...launches.keys()].map((member) => [member.name, { health: () => healthOf(member) }]),
+        ),
       )
     },
   }
+}
+
+function confined(health: GroupHealth): GroupHealth {
+  const isPartial = Object.values(health.parts).some(({ state }) => state !== 'failed')
+  return health.state === 'failed' && isPartial ? { ...health, state: 'waiting' } : health
 }

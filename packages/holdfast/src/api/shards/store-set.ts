@@ -39,7 +39,8 @@ const MAX_REMEMBERED_KEYS = 100_000
 export class StoreSet {
   readonly source: LayoutSource
   readonly members = new Map<string, Member>()
-  readonly onAdded = new Set<(member: Member) => void>()
+  /** Each resolves when it has stopped the work of the members that are gone. */
+  readonly onChanged = new Set<() => Promise<void>>()
   readonly closers = new Set<() => Promise<void>>()
   readonly #define: (hf: never, name: string) => Member['shard']
   readonly #directory = new Directory(() => this.inOrder().map(({ internals }) => internals.store))
@@ -84,6 +85,19 @@ export class StoreSet {
     const defined = this.#define(hf as never, name)
     checkArguments(subject, isList('the field work of the definitions', defined?.work))
     return { name, hf, internals, shard: { ...defined, name, hf } as Member['shard'] }
+  }
+
+  async add(member: Member): Promise<void> {
+    this.members.set(member.name, member)
+    await this.#changed()
+  }
+
+  /** Drops what this process remembers of a removed store. The member stays if its database takes over the name. */
+  async forget(name: string, keepsMember: boolean): Promise<void> {
+    if (!keepsMember) this.members.delete(name)
+    this.#verified.delete(name)
+    this.#keys.clear()
+    await this.#changed()
   }
 
   named(subject: string, name: unknown): Member {
@@ -157,6 +171,10 @@ export class StoreSet {
     await Promise.all(others.map(({ hf }) => hf.close()))
     await home?.hf.close()
     await this.source.close?.()
+  }
+
+  async #changed(): Promise<void> {
+    await Promise.all([...this.onChanged].map((follow) => follow()))
   }
 
   async #mapped(key: string): Promise<Member> {

@@ -11,7 +11,13 @@ export async function judgeIdentity({ shard }: OpenedStore): Promise<DoctorFindi
     await shard?.set.inspect(shard.name)
   } catch (error) {
     if (isHoldfastError(error, 'SHARD_MISMATCH'))
-      return [problem('identity', error.message, 'check the address of each store, and the option home')]
+      return [
+        problem(
+          'identity',
+          error.message,
+          `check the address of each store, and the option home. If the former database is gone for good, run "holdfast store remove ${shard?.name}"`,
+        ),
+      ]
     // judgeSchema reports missing tables.
     if (!isHoldfastError(error, 'SCHEMA_REVISION')) throw error
   }

@@ -58,7 +58,8 @@ const generalErrors = {
     message: (d: { readonly subject: string; readonly recorded: string; readonly given: string }) =>
       `${d.subject} is recorded as "${d.recorded}", but this process has "${d.given}"`,
     cause: 'The stores, `storeOf` or `home` of `createShards` differ from those that were used before.',
-    remedy: 'Restore the former map, and check the address of each store. A key cannot change its store.',
+    remedy:
+      'Restore the former map, and check the address of each store. If a store is gone for good, `holdfast store remove` releases its name and its keys.',
     permanent: true,
   },
   NAME_UNKNOWN: {

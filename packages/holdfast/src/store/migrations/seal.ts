@@ -4,30 +4,43 @@
  */
 
 import { literal } from '../sql/literal.ts'
-import { SEALED } from '../sql/sealed.ts'
-import type { Store } from '../store.ts'
+import { REMOVED_MESSAGE, SEALED } from '../sql/sealed.ts'
+import { sql } from '../sql/sql.ts'
+import type { Store, Transaction } from '../store.ts'
 import { tablesOf } from '../transaction/citus-placement.ts'
 import { withCitusSettings } from './citus-sql.ts'
 import { namesOf, quoteBody } from './ddl.ts'
 
 const PLACE = "(select system_identifier || '/' || current_database() from pg_control_system())"
 
-/** CREATE TRIGGER waits for the transactions that have written a table. They commit before the seal. */
-export async function seal(store: Store): Promise<void> {
-  const name = namesOf(store).nameOf('sealed')
-  // Workers treat this SQLSTATE as an outage, which costs no attempt.
-  const refuse = `begin raise sqlstate '${SEALED}' using message = 'this store is sealed for a move to another server'; end`
-  await run(store, [
-    `create function ${name}() returns trigger language plpgsql as ${quoteBody(refuse)}`,
-    `execute format('comment on function %s is %L', ${literal(name)}, ${PLACE})`,
-    `declare sealed regclass; begin for sealed in select c.oid from ${tablesOf(store)} loop
-      execute format('create trigger holdfast_sealed before insert or update or delete on %s execute function %s()', sealed, ${literal(name)});
-    end loop; end`,
-  ])
+/** The name that a removed store has in its own table `placement`. No process can use it. */
+export const REMOVED = '(removed)'
+
+export function seal(store: Store): Promise<void> {
+  return run(store, (tx) => createTriggers(tx, 'this store is sealed for a move to another server'))
 }
 
+/** Seals a store for good, unless `check` throws. The table `placement` stays open, so that keys can be released. */
+export function sealRemoved(store: Store, check: (tx: Transaction) => Promise<void>): Promise<void> {
+  return run(store, async (tx) => {
+    const create = store.dialect.name === 'postgres' ? createTriggers : createSqliteTriggers
+    await create(tx, REMOVED_MESSAGE, store.tableName('placement'))
+    await check(tx)
+    await tx.execute(
+      sql`insert into ${store.table('placement')} (subject, value) values ('name', ${REMOVED})
+        on conflict (subject) do update set value = excluded.value`,
+    )
+  })
+}
+
+/** Also lets a removed store join again. */
 export function unseal(store: Store): Promise<void> {
-  return run(store, [`drop function ${namesOf(store).nameOf('sealed')} cascade`])
+  return run(store, async (tx) => {
+    await tx.execute(localDdl(`drop function ${namesOf(store).nameOf('sealed')} cascade`))
+    await tx.execute(
+      sql`delete from ${store.table('placement')} where subject = 'name' and value = ${REMOVED}`,
+    )
+  })
 }
 
 /** Returns undefined if the store is not sealed. */
@@ -47,9 +60,43 @@ export async function isCopyComplete(store: Store): Promise<boolean> {
   return rows.length > 0
 }
 
-async function run(store: Store, statements: readonly string[]): Promise<void> {
-  await store.transaction((tx) => tx.execute(`do ${quoteBody(withCitusSettings(statements))}`), {
+/** CREATE TRIGGER waits for the transactions that have written a table. They commit before the seal. */
+async function createTriggers(tx: Transaction, message: string, exceptTable = ''): Promise<void> {
+  const name = namesOf(tx.store).nameOf('sealed')
+  // Workers treat this SQLSTATE as an outage, which costs no attempt.
+  const refuse = `begin raise sqlstate '${SEALED}' using message = ${literal(message)}; end`
+  await tx.execute(
+    localDdl(
+      `create function ${name}() returns trigger language plpgsql as ${quoteBody(refuse)}`,
+      `execute format('comment on function %s is %L', ${literal(name)}, ${PLACE})`,
+      `declare sealed regclass; begin for sealed in select c.oid from ${tablesOf(tx.store)} and c.relname <> ${literal(exceptTable)} loop
+        execute format('create trigger holdfast_sealed before insert or update or delete on %s execute function %s()', sealed, ${literal(name)});
+      end loop; end`,
+    ),
+  )
+}
+
+/** All new work begins with an insert. */
+async function createSqliteTriggers(tx: Transaction, message: string, exceptTable: string): Promise<void> {
+  const { quoteName } = tx.store.dialect
+  const tables = await tx.query<{ name: string }>(
+    sql`select name from sqlite_master where type = 'table' and name glob ${tx.store.tableName('*')} and name <> ${exceptTable}`,
+  )
+  for (const { name } of tables)
+    await tx.execute(
+      `create trigger ${quoteName(`${name}_sealed`)} before insert on ${quoteName(name)} begin select raise(abort, ${literal(message)}); end`,
+    )
+}
+
+function localDdl(...statements: string[]): string {
+  return `do ${quoteBody(withCitusSettings(statements))}`
+}
+
+function run(store: Store, work: (tx: Transaction) => Promise<void>): Promise<void> {
+  return store.transaction(work, {
     mayLackTables: true,
+    // A check must see the commits for which the triggers have waited.
+    isolation: 'read-committed',
     // Writers lock the tables in any order, so deadlocks are likely.
     retry: { maxAttempts: 100 },
     timeoutMs: 120_000,

@@ -1,6 +1,6 @@
 import type { ConstraintKind } from '../../core/errors/error-table.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
-import { SEALED } from '../sql/sealed.ts'
+import { REMOVED_MESSAGE, SEALED } from '../sql/sealed.ts'
 import { TABLE_PREFIX } from '../sql/table-prefix.ts'
 
 interface PgErrorLike extends Error {
@@ -60,7 +60,11 @@ const TABLE: Readonly<Record<string, ErrorFactory>> = {
   '57P03': unavailable('is starting up and does not accept connections yet'),
   // A trigger raises it, so nothing has committed even if the statement was sent with COMMIT.
   [SEALED]: (cause) =>
-    unavailable('has a store that is sealed for a move; use the address of its copy')(cause, 'statement'),
+    unavailable(
+      cause.message === REMOVED_MESSAGE
+        ? 'has a store that has been removed'
+        : 'has a store that is sealed for a move; use the address of its copy',
+    )(cause, 'statement'),
   '57P05': unavailable('ended the connection: idle for too long'),
   '53300': unavailable('has no free connections; lower the size of the pools, or raise max_connections'),
   '53100': unavailable('ran out of disk space'),

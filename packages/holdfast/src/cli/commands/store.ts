@@ -1,8 +1,13 @@
+import { removeStore } from '../../api/shards/remove-store.ts'
+import type { StoreSet } from '../../api/shards/store-set.ts'
+import { plural } from '../../core/text/plural.ts'
 import { isCopyComplete, readSeal, seal, unseal } from '../../store/migrations/seal.ts'
 import { requireSchema } from '../../store/transaction/schema-check.ts'
 import { usageError } from '../cli-error.ts'
-import { type Command, EXIT, hasFlag } from '../command.ts'
+import { type Command, EXIT, hasFlag, type Invocation, type Report } from '../command.ts'
+import { CONFIG_OPTION, findConfig, withConfig } from '../config.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
+import { DRY_RUN } from '../with-admin.ts'
 
 export const storeCommands: readonly Command[] = [
   {
@@ -52,4 +57,44 @@ export const storeCommands: readonly Command[] = [
         { anyVersion: true },
       ),
   },
+  {
+    name: 'store remove',
+    summary: 'remove a store of createShards, and release its keys',
+    description: [
+      'Is refused while the store has unfinished work. Its database keeps its rows, but refuses all further work.',
+      'If the database was dropped and created again, the new one is not changed, and takes over the name.',
+    ].join('\n'),
+    positionals: ['NAME'],
+    options: {
+      config: CONFIG_OPTION,
+      force: { type: 'boolean', summary: 'also remove a store that cannot be asked for its work' },
+      'dry-run': DRY_RUN,
+    },
+    examples: [{ line: 'holdfast store remove acme', does: 'remove the store of a tenant that has left' }],
+    run: (invocation) =>
+      withShards(invocation, async (set) => {
+        const [name = ''] = invocation.positionals
+        const [force, dryRun] = [hasFlag(invocation, 'force'), hasFlag(invocation, 'dry-run')]
+        const { keys, unreachable } = await removeStore(set, name, { force, dryRun })
+        return {
+          exitCode: unreachable.length > 0 ? EXIT.problem : EXIT.ok,
+          text: [
+            `${dryRun ? 'would remove' : 'removed'} the store "${name}", with ${plural(keys, 'key')}`,
+            ...unreachable.map(
+              (other) => `the store "${other}" is unreachable, and may refuse these keys: repeat this later`,
+            ),
+          ],
+          data: { store: name, keys, unreachable, dryRun },
+        }
+      }),
+  },
 ]
+
+function withShards(invocation: Invocation, use: (set: StoreSet) => Promise<Report>): Promise<Report> {
+  const refusal = usageError(
+    'this command needs a holdfast.config.ts that exports the worker of createShards',
+  )
+  const file = findConfig(invocation)
+  if (file === undefined) throw refusal
+  return withConfig(file, ({ shards }) => (shards ? use(shards) : Promise.reject(refusal)))
+}
