@@ -18,6 +18,7 @@ const PROGRAMS = /^packages\/\w+\/src\/(cli\/|hunt\/adapters\/node\/main\.ts|adm
 const TIMING_FOLDERS = /^(core|primitives\/worker|api\/testing)\//
 const TIMING_FILES = {
   'store/transaction/run-transaction.ts': 'retries one transaction',
+  'store/transaction/citus-visibility.ts': 'repeats the check for which one attempt waits',
   'store/migrations/migration-runner.ts': 'retries one step of a migration',
   'primitives/callback/run-application-code.ts': 'pings transactions while their callbacks run',
   'store/engine/deadline.ts': 'limits one transaction',

@@ -2,8 +2,12 @@
 import { execFileSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
+import { silentLog } from 'holdfast'
 import { createAdmin, migrationSql } from 'holdfast/admin'
 import { citusStores, createShards } from 'holdfast/shards'
+import { memoryBroker } from 'holdfast/testing'
+import type { PoolClient } from 'pg'
+import * as v from 'valibot'
 import { expect, it, onTestFinished } from 'vitest'
 import { holdfast as command } from '../../packages/holdfast/test/cli/run.ts'
 import { runPython } from '../python/python.ts'
@@ -72,6 +76,22 @@ async function moveShards(
   )
   for (const { shardid } of shards)
     await query(url, `select citus_move_shard_placement(${shardid}, ${from.nodeid}, ${to.nodeid}, '${mode}')`)
+}
+
+async function balanceAnchors(): Promise<void> {
+  await query(
+    url,
+    "select rebalance_table_shards('holdfast_citus.anchor', shard_transfer_mode => 'block_writes')",
+  )
+}
+
+async function customerOn(table: string, { groupid }: typeof first): Promise<number | undefined> {
+  const [row] = await query<{ id: number }>(
+    url,
+    `select min(id) as id from generate_series(0, 99) id
+    join pg_dist_placement on shardid = get_shard_id_for_distribution_column('${table}', id) where groupid = ${groupid}`,
+  )
+  return row?.id
 }
 
 /** Runs `statement` on a worker while it commits or prepares a transaction that has written `table`. */
@@ -165,6 +185,52 @@ it.each(
     expect((await createAdmin(hf).delivery()).outboxes?.[0]?.ready.value).toBe(1)
   },
 )
+
+it.each([
+  ['a handler', 'the coordinator'],
+  ['a handler', 'a worker'],
+  ['a step', 'a worker'],
+  ['a step', 'the coordinator, without an anchor near the row,'],
+  ['a handler behind a broker', 'a worker'],
+])('lets %s of a store on %s wait for a row that another node has only prepared', async (work, node) => {
+  const { table, schema } = await startCluster()
+  const warnings: string[] = []
+  const log = { ...silentLog, warn: (text: string) => void warnings.push(text) }
+  const shared = memoryBroker()
+  const broker = work.endsWith('broker') ? () => shared : undefined
+  const hf = open('pg', node === 'a worker' ? first.url : url, { schema, log, broker })
+  const receiver = broker ? open('pg', second.url, { schema: `${schema}_other`, broker }) : hf
+  for (const one of [hf, receiver]) await one.migrate()
+  await balanceAnchors()
+  if (node.includes('without')) await moveShards('holdfast_citus.anchor', second, first)
+
+  const found: number[] = []
+  const look = async () => void found.push((await query(url, `select from ${table} where id = 1`)).length)
+  const ordersOf = (of: typeof hf) => of.topic('orders', { events: { placed: v.number() }, key: String })
+  const job = hf.saga('job', (s) => s.step('look', look))
+  await receiver.worker([ordersOf(receiver).consumer('billing', { placed: look })]).start()
+  await hf.worker([job]).start()
+
+  // The row on the first worker is slow to prepare, which leaves time to pause the session on the second.
+  await whenCommitting(table, 'perform pg_sleep(3) where new.id = 2')
+  const [slow, announced] = [await customerOn(table, first), await customerOn(table, second)]
+  const placing = hf.transaction(async (tx) => {
+    await (tx as PoolClient).query('set local citus.enable_local_execution = off')
+    await (tx as PoolClient).query(`insert into ${table} values (${announced}, 1), (${slow}, 2)`)
+    await (work === 'a step' ? job.start(tx, undefined) : ordersOf(hf).publish(tx, 'placed', 1))
+  })
+  const prepared = "select pid from pg_stat_activity where state = 'idle' and query like 'PREPARE TRANS%'"
+  const { pid } = await until(async () => (await query<{ pid: number }>(second.url, prepared))[0])
+  const send = (name: string) =>
+    query(second.url, `copy (select where false) to program 'kill -${name} ${pid}'`)
+  await send('STOP')
+  await until(() => found.length > 0 || warnings.some((text) => text.includes('work waits'))).finally(() =>
+    send('CONT'),
+  )
+  await placing
+  await until(() => found.length > 0)
+  expect(found).toEqual([1])
+})
 
 it('serves the other stores if the worker of one has left the cluster', async () => {
   const { connect, table, schema } = await startCluster()

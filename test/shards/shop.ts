@@ -16,7 +16,8 @@ export type Shop = Shards<Tx, ReturnType<ReturnType<typeof shopIn>>>
 const Order = v.object({ id: v.number(), customer: v.number() })
 type Order = v.InferOutput<typeof Order>
 export const CUSTOMERS = 16
-export const COLUMNS = '(customer integer, id integer, what text)'
+export const COLUMNS = '(customer integer, id integer, what text, updates integer default 0)'
+const EFFECTS = ['order', 'invoice', 'reservation', 'shipment']
 const retry = { maxAttempts: 1_000, maxDelayMs: 500 }
 
 export function open(library: Library, url: string, given?: HoldfastOptions): Holdfast<Tx> {
@@ -32,9 +33,15 @@ export function open(library: Library, url: string, given?: HoldfastOptions): Ho
 }
 
 export const shopIn = (table: string) => (hf: Holdfast<Tx>) => {
-  async function note(tx: Tx, { customer, id }: Order, what: string): Promise<void> {
-    const [text, values] = [`insert into ${table} values ($1, $2, $3)`, [customer, id, what]]
+  async function run(tx: Tx, text: string, values: unknown[]): Promise<void> {
     await ('executeQuery' in tx ? tx.executeQuery(CompiledQuery.raw(text, values)) : tx.query(text, values))
+  }
+  /** Also updates the row of the work before. If that row is not visible yet, the update is lost. */
+  async function note(tx: Tx, { customer, id }: Order, what: string): Promise<void> {
+    const before = EFFECTS[EFFECTS.indexOf(what) - 1]
+    const update = `update ${table} set updates = updates + 1 where customer = $1 and id = $2 and what = $3`
+    if (before !== undefined) await run(tx, update, [customer, id, before])
+    await run(tx, `insert into ${table} values ($1, $2, $3)`, [customer, id, what])
   }
   const orders = hf.topic('orders', { events: { placed: Order }, key: (order) => String(order.customer) })
   const checkout = hf.saga('checkout', async (s, order: Order) => {
@@ -77,9 +84,12 @@ export async function expectOnce(
   ids: readonly number[],
 ): Promise<void> {
   const read = (url: string) =>
-    query<{ row: string }>(url, `select id || ' ' || what as row from ${table} where id in (${ids})`)
+    query<{ row: string }>(
+      url,
+      `select concat_ws(' ', id, what, updates) as row from ${table} where id in (${ids})`,
+    )
   const wanted = ids.flatMap((id) =>
-    ['order', 'invoice', 'reservation', 'shipment'].map((what) => `${id} ${what}`),
+    EFFECTS.map((what) => `${id} ${what} ${what === EFFECTS.at(-1) ? 0 : 1}`),
   )
   await expect
     .poll(

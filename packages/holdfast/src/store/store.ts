@@ -49,7 +49,7 @@ export interface Store extends AsyncDisposable {
   /** The PostgreSQL schema of Holdfast's tables. Undefined if the search path decides, and on SQLite. */
   readonly schema: string | undefined
   /** See transaction/schema-check.ts. */
-  readonly schemaCheck: { state: 'due' | 'failed' | 'passed' }
+  readonly schemaCheck: { state: 'due' | 'failed' | 'passed'; hasCitus?: boolean }
   /** Carries the application's async context with messages and sagas. */
   readonly context?: ContextCarrier | undefined
   /** Returns the quoted name of one of Holdfast's tables, with its schema and prefix. */

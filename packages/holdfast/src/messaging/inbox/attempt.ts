@@ -8,6 +8,7 @@ import { runApplicationCode, type Supervisor } from '../../primitives/callback/r
 import { writeIdempotencyRecords } from '../../primitives/idempotency/record.ts'
 import type { Life } from '../../primitives/worker/background.ts'
 import type { BegunTransaction, Store } from '../../store/store.ts'
+import { untilVisible } from '../../store/transaction/citus-visibility.ts'
 import { claim } from '../queue/claim.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
 import { deleteAttempts } from './crash-records.ts'
@@ -55,6 +56,8 @@ export class Attempts {
     const { handlerTimeoutMs: timeoutMs, isolation } = this.#options
     const { signal, topic } = source
     let committed: number | undefined
+    const visible = untilVisible(this.#store, signal, this.#life.log)
+    if (visible !== undefined) await visible
     if (this.#options.forward !== undefined) await this.#forward(works, signal, evidence)
     try {
       return await runApplicationCode(

@@ -56,6 +56,7 @@ export function* readSchemaVersion(tx: Transaction, needed = SCHEMA_VERSION): St
     tx,
     sql`select version, readable_from, ${hasCitus} as has_citus from ${tx.store.table('schema')}`,
   )
+  tx.store.schemaCheck.hasCitus = Boolean(row?.has_citus)
   const found = Number(row?.version ?? 0)
   const state = stateOf(found, needed, Number(row?.readable_from ?? 0))
   const [place] =

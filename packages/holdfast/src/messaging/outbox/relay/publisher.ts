@@ -6,6 +6,7 @@ import { orAbort } from '../../../core/time/abort.ts'
 import { within } from '../../../core/time/timer.ts'
 import { raiseEpoch } from '../../../primitives/lease/raise-epoch.ts'
 import { readServerRun } from '../../../store/server-run.ts'
+import { untilVisible } from '../../../store/transaction/citus-visibility.ts'
 import type { Message, PublishResult } from '../../broker/broker.ts'
 import { outboxSource } from '../../dead-letters/source.ts'
 import type { Deleter } from './deleter.ts'
@@ -203,7 +204,9 @@ export class RelayPublisher {
     route: Route,
     rows: readonly ReadyRow[],
   ): Promise<readonly PublishResult[]> {
-    const { store, options, outbox } = this.#context
+    const { store, options, outbox, life } = this.#context
+    const visible = untilVisible(store, signal, life.log)
+    if (visible !== undefined) await visible
     if (!lease.isHeld()) throw lease.signal.reason
     signal.throwIfAborted()
     const { broker } = options

@@ -5,6 +5,7 @@ import type { Evidence } from '../../../primitives/callback/blame.ts'
 import { runApplicationCode, type Supervisor } from '../../../primitives/callback/run-application-code.ts'
 import { isPlausibleEpoch } from '../../../primitives/lease/raise-epoch.ts'
 import type { Store } from '../../../store/store.ts'
+import { untilVisible } from '../../../store/transaction/citus-visibility.ts'
 import { type Attempt, attemptKey } from '../attempts/late-attempts.ts'
 import {
   isFinal,
@@ -147,8 +148,11 @@ async function attemptInTurn<T>(
   let hasTurn = false
   let current!: Attempt
   try {
+    const visible = untilVisible(run.env.store, signal, run.env.log)
+    if (visible !== undefined) await visible
     const ended = await runApplicationCode({ turns, signal, timeoutMs, evidence }, async (supervisor) => {
-      if (supervisor.hasWaited && (run.over || run.isYielding || signal.aborted)) return undefined
+      const hasWaited = supervisor.hasWaited || visible !== undefined
+      if (hasWaited && (run.over || run.isYielding || signal.aborted)) return undefined
       hasTurn = true
       const value = await attemptOnce(context, { timeoutMs, abandonTimeoutMs, signal, run }, (attempt) => {
         const limitAtMs = store.clock.monotonic() + timeoutMs
