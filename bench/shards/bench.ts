@@ -82,6 +82,7 @@ async function onCitus(url: string, count: number, orders: number): Promise<Coun
   const stores = citusStores(url, {
     table,
     schema: table,
+    storesPerWorker: 1,
     open: (at, options) => holdfast(openPool(at, 10), options),
   })
   return measure(stores, table, [...workers, coordinator], orders)

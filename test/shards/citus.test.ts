@@ -1,9 +1,12 @@
 /** Needs HOLDFAST_TEST_CITUS_URL: the superuser of a coordinator with two workers. The tests crash all three. */
-import { execFileSync } from 'node:child_process'
+import { spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
+import { once } from 'node:events'
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { silentLog } from 'holdfast'
 import { createAdmin, migrationSql } from 'holdfast/admin'
+import { createLocks } from 'holdfast/lock'
+import { createMetrics } from 'holdfast/prometheus'
 import { citusStores, createShards } from 'holdfast/shards'
 import { memoryBroker } from 'holdfast/testing'
 import type { PoolClient } from 'pg'
@@ -21,6 +24,7 @@ import {
   placeOrders,
   query,
   range,
+  type Shop,
   shopIn,
 } from './shop.ts'
 import { crash, testShop } from './suite.ts'
@@ -32,7 +36,11 @@ const workers = (
     url,
     'select nodename as hostname, nodeport as port, nodeid, groupid from pg_dist_node where groupid > 0 order by groupid',
   )
-).map(({ hostname, port, ...ids }) => ({ ...ids, url: Object.assign(new URL(url), { hostname, port }).href }))
+).map(({ hostname, port, ...ids }) => ({
+  ...ids,
+  address: `${hostname}:${port}`,
+  url: Object.assign(new URL(url), { hostname, port }).href,
+}))
 const [first, second] = workers as [(typeof workers)[0], (typeof workers)[0]]
 const servers = [url, first.url, second.url]
 for (const server of servers) {
@@ -40,27 +48,38 @@ for (const server of servers) {
   await query(server, 'select pg_reload_conf()')
 }
 
-async function startCluster(storesPerWorker = 1) {
+async function startCluster(storesPerWorker: number | 'default' = 1, shards = 4) {
   const schema = `t${randomBytes(4).toString('hex')}`
   const table = `${schema}_effect`
   await query(
     url,
     `create table ${table} ${COLUMNS}; alter table ${table} replica identity full;
-    select create_distributed_table('${table}', 'customer', shard_count => 4, colocate_with => 'none')`,
+    select create_distributed_table('${table}', 'customer', shard_count => ${shards}, colocate_with => 'none')`,
   )
   onTestFinished(async () => void (await query(url, `drop table ${table}`)))
   function connect(library: Library) {
     const stores = citusStores(url, {
       table,
       schema,
-      storesPerWorker,
+      ...(storesPerWorker !== 'default' && { storesPerWorker }),
       open: (at, options) => open(library, at, options),
     })
     const shop = createShards(stores, shopIn(table))
     onTestFinished(shop.close)
     return shop
   }
-  return { connect, schema, table, readFrom: [url], servers }
+  /** Runs a command with a new configuration file, because a module is loaded only once. */
+  function configured(...args: string[]) {
+    const config = `.cache/${schema}-${randomBytes(4).toString('hex')}.config.mjs`
+    mkdirSync('.cache', { recursive: true })
+    writeFileSync(
+      config,
+      `import { holdfast } from 'holdfast'; import { citusStores, createShards } from 'holdfast/shards'
+      export default createShards(citusStores('${url}', { table: '${table}', schema: '${schema}', open: holdfast }), () => ({ work: [] })).worker()`,
+    )
+    return command([...args, '--config', config]).finally(() => rmSync(config))
+  }
+  return { connect, configured, schema, table, readFrom: [url], servers }
 }
 
 async function moveShards(
@@ -110,9 +129,10 @@ async function whenCommitting(table: string, statement: string): Promise<void> {
 testShop(startCluster)
 
 it('commits on one node, stays right while rows move under load, and then says that work is not local', async () => {
-  const { connect, table, schema } = await startCluster()
+  const { connect, configured, table } = await startCluster()
   const shop = connect('pg')
   await shop.migrate()
+  await balanceAnchors()
   await expect(shop.of('seven')).rejects.toThrow('not a valid integer')
   await shop.worker().start()
   await whenCommitting(table, "assert current_setting('application_name') not like 'citus_internal%'")
@@ -120,20 +140,13 @@ it('commits on one node, stays right while rows move under load, and then says t
   await expectOnce([url], table, range(0, 32))
   await whenCommitting(table, 'null')
 
-  const config = `.cache/${schema}.config.mjs`
-  mkdirSync('.cache', { recursive: true })
-  writeFileSync(
-    config,
-    `import { holdfast } from 'holdfast'; import { citusStores, createShards } from 'holdfast/shards'
-    export default createShards(citusStores('${url}', { table: '${table}', schema: '${schema}', open: holdfast }), () => ({ work: [] })).worker()`,
-  )
   let [isMoving, next] = [true, 32]
   const moving = moveShards(table, first, second, 'force_logical').finally(() => {
     isMoving = false
   })
   for (; isMoving; next += 4) await placeOrders(shop, range(next, next + 4))
   await moving
-  const { out } = await command(['doctor', '--config', config]).finally(() => rmSync(config))
+  const { out } = await configured('doctor')
   expect(out).toMatch(/work is no longer local: 2 of its 2 shards.*are on its own node/s)
   const ids = range(0, next + 2 * CUSTOMERS)
   await Promise.all([
@@ -251,29 +264,180 @@ it('serves the other stores if the worker of one has left the cluster', async ()
   expect(worker.health().parts[`${schema}_2`]?.lastError).toContain('has left')
 })
 
-it('moves a store to another worker', async () => {
-  const { connect, table, schema } = await startCluster(2)
-  const old = connect('pg')
-  await old.migrate()
-  await query(
-    url,
-    "select rebalance_table_shards('holdfast_citus.anchor', shard_transfer_mode => 'block_writes')",
+/** Returns the arguments of a move. The test's table has no primary key. */
+const moveOf = (name: string, to: typeof first, mode = 'block_writes') =>
+  ['store', 'move', name, '--to', to.address, '--shard-transfer-mode', mode] as const
+
+/** Describes the store's schema on both workers. */
+async function copiesOf(name: string): Promise<string[]> {
+  const state = `select case when to_regnamespace('${name}') is null then 'missing'
+    when to_regproc('${name}.holdfast_sealed') is null then 'open' else 'sealed' end as state`
+  return Promise.all(
+    [first, second].map(async (one) => (await query<{ state: string }>(one.url, state))[0]?.state ?? ''),
   )
-  await old.worker({ ttlMs: 3_000 }).start()
-  await placeOrders(old, range(0, 32))
+}
+
+/** Places orders until the returned function is called. That function returns their ids. */
+function keepOrdering(shop: Shop): () => Promise<number[]> {
+  let [isOver, next] = [false, 0]
+  const ordering = (async () => {
+    for (; !isOver; next += 4) await placeOrders(shop, range(next, next + 4))
+  })()
+  return async () => {
+    isOver = true
+    await ordering
+    return range(0, next)
+  }
+}
+
+it('moves the home store and its shards under load, and running processes follow', async () => {
+  const { connect, configured, table, schema } = await startCluster(2)
+  const [web, background] = [connect('kysely'), connect('pg')]
+  await web.migrate()
+  await moveShards('holdfast_citus.anchor', second, first)
+  await background.worker().start()
+  using metrics = createMetrics(web, { refreshIntervalMs: 0, timeoutMs: 60_000 })
+  await metrics()
+  const stopOrdering = keepOrdering(web)
+  const name = `${schema}_1`
+  const preview = await configured(...moveOf(name, second), '--dry-run')
+  expect(preview.out).toMatch(/would move.*an anchor.*shard 1 of 1.*seal.*copy.*switch.*unseal/s)
+  expect(await copiesOf(name)).toEqual(['open', 'missing'])
+
+  expect(await configured(...moveOf(name, second, 'force_logical'))).toMatchObject({ code: 0 })
+  expect(await copiesOf(name)).toEqual(['missing', 'open'])
+  expect((await configured(...moveOf(name, second))).out).toContain('already')
+  const ids = await stopOrdering()
+  await expectOnce([url], table, ids)
+  expect(await metrics()).toContain(`holdfast_store_up{store="${name}"} 1`)
+  for (const { hf } of await web.all()) await createLocks(hf).withLock('one', () => {})
+
+  // No transaction of the moved store needs another node.
+  await whenCommitting(table, "assert current_setting('application_name') not like 'citus_internal%'")
+  const later = range(ids.length, ids.length + CUSTOMERS)
+  await placeOrders(web, later)
+  await expectOnce([url], table, later)
+})
+
+it('finishes or undoes a move that was killed in any step, and never has two open stores', async () => {
+  const { connect, table, schema } = await startCluster(2)
+  const shop = connect('pg')
+  await shop.migrate()
+  await balanceAnchors()
+  await shop.worker({ ttlMs: 3_000 }).start()
+  const stopOrdering = keepOrdering(shop)
   const name = `${schema}_2`
-  expect(await command(['store', 'seal', '--store', first.url, '--schema', name])).toMatchObject({ code: 0 })
-  const input = execFileSync('pg_dump', ['--schema', name, first.url])
-  const env = { ...process.env, PGOPTIONS: '-c citus.enable_ddl_propagation=off' }
-  execFileSync('psql', ['--set', 'ON_ERROR_STOP=1', second.url], { input, env })
-  expect(await command(['store', 'unseal', '--store', second.url, '--schema', name])).toMatchObject({
-    code: 0,
-  })
-  await query(url, `update holdfast_citus.ranges set groupid = ${second.groupid} where store = '${name}'`)
-  const moved = connect('pg')
-  await moved.worker().start()
-  await placeOrders(moved, range(0, 48))
-  await expectOnce([url], table, range(0, 48))
+  const seen = new Set<string>()
+  async function killIn(step: string, to: typeof first): Promise<void> {
+    const child = spawn(process.execPath, [
+      'packages/holdfast/dist/cli/main.js',
+      ...moveOf(name, to),
+      '--store',
+      url,
+    ])
+    child.stderr.on('data', (text) => String(text).includes(step) && child.kill('SIGKILL'))
+    expect(await once(child, 'exit')).toEqual([null, 'SIGKILL'])
+    seen.add((await copiesOf(name)).join(' and '))
+  }
+  for (const step of ['move shard', 'seal the', 'copy the']) await killIn(step, second)
+  expect(await command([...moveOf(name, first), '--store', url])).toMatchObject({ code: 0 })
+  expect(await copiesOf(name)).toEqual(['open', 'missing'])
+  await killIn('switch the', second)
+  expect(await command([...moveOf(name, second), '--store', url])).toMatchObject({ code: 0 })
+  await killIn('unseal the', first)
+  expect(await command([...moveOf(name, first), '--store', url])).toMatchObject({ code: 0 })
+  expect(await copiesOf(name)).toEqual(['open', 'missing'])
+  expect(seen).not.toContain('open and open')
+  await expectOnce([url], table, await stopOrdering())
+}, 600_000)
+
+it('refuses a move that cannot succeed, and opens the store again if the copy fails', async () => {
+  const { connect, schema } = await startCluster(2)
+  await connect('pg').migrate()
+  const name = `${schema}_2`
+  const move = async (args: readonly string[] = moveOf(name, second), env = {}) => {
+    const { code, out, err } = await command([...args, '--store', url], env)
+    expect(code).not.toBe(0)
+    return out + err
+  }
+  const onNode = (at: string, text: string) => query(at, `set citus.enable_ddl_propagation = off; ${text}`)
+  expect(await move(moveOf('other', second))).toContain('no store "other"')
+  expect(await move(['store', 'move', name, '--to', 'nowhere:1'])).toContain(second.address)
+  expect(await move(undefined, { PATH: '' })).toContain('cannot run pg_')
+  await onNode(second.url, `create schema ${name}`)
+  expect(await move()).toContain('already has a schema')
+  await onNode(second.url, `drop schema ${name}`)
+  await onNode(first.url, `create table ${name}.own (id integer)`)
+  expect(await move()).toContain('your table "own"')
+  // The target lacks the table of this view.
+  await onNode(
+    first.url,
+    `alter table ${name}.own set schema ${schema}_1; create view ${name}.own as table ${schema}_1.own`,
+  )
+  expect(await move()).toContain('pg_restore: error')
+  expect(await copiesOf(name)).toEqual(['open', 'missing'])
+})
+
+it('has room to grow fourfold, keeps shards with their stores in a drain, and names the moves', async () => {
+  const { connect, configured, table, schema } = await startCluster('default', 8)
+  const shop = connect('pg')
+  await shop.migrate()
+  expect(await shop.all()).toHaveLength(8)
+  expect(await query(url, 'select name from pg_dist_rebalance_strategy where default_strategy')).toEqual([
+    { name: 'by_disk_size' },
+  ])
+  const rebalance = () =>
+    query(
+      url,
+      `select rebalance_table_shards('${table}', rebalance_strategy => 'holdfast', shard_transfer_mode => 'block_writes')`,
+    )
+  const takeShards = (does: boolean) =>
+    query(
+      url,
+      `select citus_set_node_property(nodename, nodeport, 'shouldhaveshards', ${does}) from pg_dist_node where nodeid = ${second.nodeid}`,
+    )
+  await moveShards(table, first, second)
+  await rebalance()
+  onTestFinished(async () => void (await takeShards(true)))
+  await takeShards(false)
+  await rebalance()
+  const { out } = await configured('doctor')
+  expect(out).not.toContain('no longer local')
+  expect(out.match(/is drained.*\n.*/g)).toHaveLength(4)
+  expect(out).toContain(`run: holdfast store move ${schema}_8 --to ${first.address}`)
+})
+
+it('names a worker without a store', async () => {
+  const { connect, configured, table, schema } = await startCluster(2)
+  await moveShards(table, second, first)
+  await connect('pg').migrate()
+  expect((await configured('doctor')).out).toMatch(
+    new RegExp(
+      `the worker ${second.address} has no store\\s+run: holdfast store move ${schema}_2 --to ${second.address}`,
+    ),
+  )
+})
+
+it('fetches a store from a worker that has left, and replaces only a store that is lost', async () => {
+  const { connect, configured, table, schema } = await startCluster(2)
+  const shop = connect('pg')
+  await shop.migrate()
+  await placeOrders(shop, range(0, CUSTOMERS))
+  const [left, lost] = [`${schema}_3`, `${schema}_4`]
+  await expect(shop.remove(left, { force: true })).rejects.toThrow('not lost')
+  await query(url, `update holdfast_citus.ranges set groupid = 9999 where store in ('${left}', '${lost}')`)
+  expect((await configured('store', 'remove', left, '--force')).err).toContain('not lost')
+  for (const name of [left, lost]) expect(await configured(...moveOf(name, first))).toMatchObject({ code: 0 })
+  await shop.worker().start()
+  await expectOnce([url], table, range(0, CUSTOMERS))
+
+  await query(url, `update holdfast_citus.ranges set groupid = 9999 where store = '${lost}'`)
+  await query(url, `update holdfast_citus.stores set port = 1 where name = '${lost}'`)
+  await query(first.url, `set citus.enable_ddl_propagation = off; drop schema ${lost} cascade`)
+  expect((await configured('store', 'remove', lost)).err).toContain('force')
+  expect(await configured('store', 'remove', lost, '--force')).toMatchObject({ code: 0 })
+  await placeOrders(shop, range(CUSTOMERS, 2 * CUSTOMERS))
+  await expectOnce([url], table, range(0, 2 * CUSTOMERS))
 })
 
 it.each(['enable_schema_based_sharding', 'use_citus_managed_tables'])(

@@ -320,6 +320,20 @@ it('store remove has a preview, and lets a new database take the name', async ()
   expect((await run('new', 'doctor')).code).toBe(0)
 })
 
+it('store unseal lets a removed store join again', async () => {
+  await using a = await freshHoldfast('postgres')
+  await using b = await freshHoldfast('postgres')
+  const run = (...args: string[]) => runConfigured({ a: a.url, b: b.url }, () => args)
+  for (const args of [
+    ['worker', '--drain'],
+    ['store', 'remove', 'b'],
+  ])
+    expect((await run(...args)).code).toBe(0)
+  expect((await run('worker', '--drain')).code).toBe(1)
+  expect((await run('store', 'unseal', '--force', '--shard', 'b')).code).toBe(0)
+  expect((await run('worker', '--drain')).code).toBe(0)
+})
+
 it('check-upgrade finds the sagas of the chosen store', async () => {
   using folder = tempFolder()
   const urls = { a: `sqlite:${folder.file('a')}`, b: `sqlite:${folder.file('b')}` }

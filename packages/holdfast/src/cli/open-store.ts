@@ -144,7 +144,7 @@ export async function describeDatabase({ file, store, shard }: ConfiguredStore):
 }
 
 /** Without --store and HOLDFAST_STORE, finds the address as most applications do: in DATABASE_URL or `.env`. */
-function withApplicationAddress(invocation: Invocation): Invocation {
+export function withApplicationAddress(invocation: Invocation): Invocation {
   const { io } = invocation
   if (io.env.HOLDFAST_STORE || textValue(invocation, 'store') !== undefined) return invocation
   const saved: Io['env'] = existsSync('.env') ? parseEnv(readFileSync('.env', 'utf8')) : {}

@@ -20,7 +20,7 @@ export function studioHandler<Request>(
 ): StudioHandler<Request> {
   const { authorize, origins, readOnly, log, ...rest } = options
   const knownOrigins = origins.map((origin) => new URL(origin))
-  const opened = new Map<Store, { admin: Admin; reads: SharedReads }>()
+  const opened = new WeakMap<Store, { admin: Admin; reads: SharedReads }>()
 
   return async (request, response) => {
     const exchange = toExchange(request, response)

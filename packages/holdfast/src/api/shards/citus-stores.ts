@@ -1,8 +1,10 @@
 /**
  * Finds the stores of a Citus cluster. The first migration copies the hash ranges of the team's table, and assigns
- * each to a store on the range's worker. The copy never follows the rebalancer, because a key must keep its store.
+ * each to a store on the range's worker. The ranges never follow the rebalancer, because a key must keep its store.
+ * A store changes its worker as a whole, with `holdfast store move`.
  */
 
+import { isDeepStrictEqual } from 'node:util'
 import * as v from 'valibot'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { orAbort } from '../../core/time/abort.ts'
@@ -16,8 +18,6 @@ import {
   valueThat,
 } from '../../core/validation/option-schemas.ts'
 import { INTERNALS, SHARDS } from '../../core/validation/private-keys.ts'
-import { createAnchorsSql, withCitusSettings } from '../../store/migrations/citus-sql.ts'
-import { quoteBody } from '../../store/migrations/ddl.ts'
 import { DEFAULT_SCHEMA } from '../../store/migrations/private-schema.ts'
 import { PostgresEngine } from '../../store/postgres/postgres-engine.ts'
 import { sql } from '../../store/sql/sql.ts'
@@ -26,17 +26,32 @@ import { HAS_CITUS } from '../../store/transaction/citus-placement.ts'
 import { SCHEMA_VERSION } from '../../store/transaction/schema-check.ts'
 import { assembleHoldfast, type Holdfast, HoldfastOptions } from '../holdfast.ts'
 import { type Internals, internalsOf } from '../internals.ts'
+import {
+  type CitusStore,
+  type CitusWorker,
+  pinRanges,
+  printAddress,
+  type Range,
+  readCluster,
+  readRanges,
+  switchSql,
+  urlOf,
+} from './citus-catalog.ts'
 import type { FoundStores } from './create-shards.ts'
+import { readFact } from './directory.ts'
 import type { AnyStore, Layout } from './store-set.ts'
 
 export interface CitusOptions<Tx> {
   /** A table that Citus distributes by hash. The values of its distribution column are the keys. */
   readonly table: string
-  /** Connects to a node with your database library. Pass `options` on to `holdfast`. */
+  /**
+   * Connects to a node with your database library. Pass `options` on to `holdfast`. It is called for each store, and
+   * again when a store has moved. The stores of one `url` can share a pool.
+   */
   readonly open: (url: string, options: { readonly schema: string }) => Holdfast<Tx>
   /**
-   * A store can move to a new worker, but cannot be split. So start with several if the cluster will grow. Only the
-   * first migration reads this option. Default 1.
+   * A store can move to a new worker, but cannot be split, so this number limits how far the cluster can grow. Each
+   * store needs at least one shard. Only the first migration reads this option. Default 4.
    */
   readonly storesPerWorker?: number | undefined
   /** The stores and their schemas are named `SCHEMA_1`, `SCHEMA_2` and so on. The first is home. Default `holdfast`. */
@@ -46,7 +61,7 @@ export interface CitusOptions<Tx> {
 const Options = v.object({
   table: storedName(200),
   open: functionOf<(url: string, options: { readonly schema: string }) => AnyStore>(),
-  storesPerWorker: v.optional(count(1, 64), 1),
+  storesPerWorker: v.optional(count(1, 64), 4),
   schema: v.optional(
     valueThat<string>(
       '1 to 50 letters, digits or _',
@@ -55,11 +70,13 @@ const Options = v.object({
     DEFAULT_SCHEMA,
   ),
 } satisfies EntriesOf<CitusOptions<unknown>>)
-type Resolved = v.InferOutput<typeof Options>
 
 /**
- * Describes one store on each worker of a Citus cluster, for `createShards`. A key belongs to the worker that had
- * its rows at the first migration. Workers must accept the login of `coordinatorUrl`. Does no I/O.
+ * Describes the stores on the workers of a Citus cluster, for `createShards`. A key belongs to a store on the worker
+ * that had its rows at the first migration. Workers must accept the login of `coordinatorUrl`. Does no I/O.
+ *
+ * A process follows a store that has moved within about two seconds: it defines the store again, and closes the former
+ * `hf`. So call `shards.of` for each request, and do not keep its result.
  *
  * @throws CONFIG_INVALID
  * @see Cubukcu et al., "Citus: Distributed PostgreSQL for Data-Intensive Applications" (2021)
@@ -81,17 +98,60 @@ export function citusStores<Tx>(
   const hf = resolved.open(url, { schema: resolved.schema })
   const internals = internalsOf('the option open of citusStores', hf)
   const { store: coordinator } = internals
-  return {
-    [SHARDS]: {
-      async find(isMigrating) {
-        const keyType = await readKeyType(coordinator, resolved.table)
-        if (isMigrating) await pinRanges(coordinator, resolved)
-        return layoutOf(internals, url, resolved, keyType)
-      },
-      locality: (name) => readLocality(coordinator, resolved.table, name),
-      close: () => hf.close(),
-    },
+  let keyType: string | undefined
+  let last: { readonly ranges: readonly Range[]; readonly layout: Layout } | undefined
+
+  async function find(isMigrating: boolean): Promise<Layout> {
+    if (isMigrating || keyType === undefined) keyType = await readKeyType(coordinator, resolved.table)
+    if (isMigrating) await pinRanges(coordinator, resolved)
+    const ranges = await readRanges(coordinator, resolved.schema)
+    if (ranges.length === 0) throw new HoldfastError('SCHEMA_REVISION', { found: 0, needed: SCHEMA_VERSION })
+    if (last !== undefined && isDeepStrictEqual(ranges, last.ranges)) return last.layout
+    const stores: Record<string, AnyStore> = {}
+    for (const range of ranges) {
+      const stays = last?.ranges.some((former) => isDeepStrictEqual(former, range))
+      stores[range.store] ??= (stays && last?.layout.stores[range.store]) || openStore(range)
+    }
+    const hashOf = hasher([coordinator, ...Object.values(stores).map((one) => one[INTERNALS].store)], keyType)
+    const storeOf = async (key: string) => {
+      const hash = await hashOf(key)
+      return ranges.find(({ high }) => hash <= high)?.store
+    }
+    last = { ranges, layout: { stores, home: `${resolved.schema}_1`, storeOf } }
+    return last.layout
   }
+
+  function openStore({ store: name, host, port }: Omit<Range, 'high'>): AnyStore {
+    if (host === null) return withoutWorker(name, internals)
+    const opened = resolved.open(urlOf(url, { host, port }), { schema: name })
+    checkArguments(
+      'citusStores',
+      opened[INTERNALS].store.schema === name || 'open must pass its options on to holdfast',
+    )
+    return opened
+  }
+
+  async function planReplacement(name: string): Promise<() => Promise<void>> {
+    const { stores, workers } = await readCluster(coordinator, name)
+    const { group, address, shards } = stores.find((store) => store.name === name) as CitusStore
+    const former = openStore({ store: name, ...address })
+    const id = await readFact(former[INTERNALS].store, 'id')
+      .catch(() => undefined)
+      .finally(() => former.close())
+    const target = workers.find((worker) => worker.group === shards[0]?.group)
+    checkArguments(
+      'shards.remove',
+      (id === undefined && workers.every((worker) => worker.group !== group)) ||
+        `the store "${name}" is not lost: move it from ${printAddress(address)} with "holdfast store move"`,
+      target !== undefined || `no worker has the rows of the store "${name}"`,
+    )
+    const statement = switchSql(name, target as CitusWorker)
+    return () =>
+      coordinator.transaction(async (tx) => void (await tx.execute(statement)), { mayLackTables: true })
+  }
+
+  const citus = { url, readCluster: () => readCluster(coordinator, `${resolved.schema}_1`), planReplacement }
+  return { [SHARDS]: { find, citus, close: () => hf.close() } }
 }
 
 async function readKeyType(coordinator: Store, table: string): Promise<string> {
@@ -112,71 +172,9 @@ async function readKeyType(coordinator: Store, table: string): Promise<string> {
   return row?.type as string
 }
 
-/** The advisory lock of the anchors serializes concurrent migrations. */
-async function pinRanges(coordinator: Store, { table, schema, storesPerWorker }: Resolved): Promise<void> {
-  const create = withCitusSettings([
-    `if to_regclass('holdfast_citus.ranges') is null then create table holdfast_citus.ranges (prefix text, low integer, high integer not null,
-      store text not null, groupid integer not null, primary key (prefix, low))`,
-    'grant select on holdfast_citus.ranges to public; end if',
-  ])
-  const pin = sql`insert into holdfast_citus.ranges
-    select ${schema}::text, low, high, ${schema}::text || '_' || dense_rank() over (order by groupid, turn), groupid
-    from (select *, row_number() over (partition by groupid order by low) % ${storesPerWorker}::integer as turn
-      from (select shardminvalue::integer as low, shardmaxvalue::integer as high, min(groupid) as groupid
-        from pg_dist_shard join pg_dist_placement using (shardid) where logicalrelid = to_regclass(${table}) group by 1, 2) shard) dealt
-    where not exists (select from holdfast_citus.ranges where prefix = ${schema})`
-  await coordinator.transaction(
-    async (tx) => {
-      for (const statement of [createAnchorsSql(), `do ${quoteBody(create)}`, pin])
-        await tx.execute(statement)
-    },
-    { mayLackTables: true, isolation: 'read-committed' },
-  )
-}
-
-interface Range {
-  readonly high: number
-  readonly store: string
-  readonly host: string | null
-  readonly port: number
-}
-
-async function readRanges(coordinator: Store, prefix: string): Promise<Range[]> {
-  if ((await coordinator.read("select 1 where to_regclass('holdfast_citus.ranges') is null")).length > 0)
-    return []
-  return coordinator.read<Range>(
-    sql`select high, store, nodename as host, nodeport as port from holdfast_citus.ranges r
-      left join pg_dist_node n on n.groupid = r.groupid and noderole = 'primary' where prefix = ${prefix} order by low`,
-  )
-}
-
-async function layoutOf(
-  internals: Internals,
-  url: string,
-  { schema, open }: Resolved,
-  keyType: string,
-): Promise<Layout> {
-  const { store: coordinator } = internals
-  const ranges = await readRanges(coordinator, schema)
-  if (ranges.length === 0) throw new HoldfastError('SCHEMA_REVISION', { found: 0, needed: SCHEMA_VERSION })
-  const stores: Record<string, AnyStore> = {}
-  for (const { store: name, host, port } of ranges) {
-    if (host === null) stores[name] ??= withoutWorker(name, internals)
-    const hostname = host?.includes(':') ? `[${host}]` : host
-    stores[name] ??= open(Object.assign(new URL(url), { hostname, port }).href, { schema: name })
-    checkArguments(
-      'citusStores',
-      stores[name][INTERNALS].store.schema === name || 'open must pass its options on to holdfast',
-    )
-  }
-  const hashOf = hasher([coordinator, ...Object.values(stores).map((hf) => hf[INTERNALS].store)], keyType)
-  const storeOf = (key: string) => hashOf(key).then((hash) => ranges.find(({ high }) => hash <= high)?.store)
-  return { stores, home: `${schema}_1`, storeOf }
-}
-
 /** Stands in for a store whose worker has left the cluster. It reports an outage wherever the store is used. */
 function withoutWorker(name: string, { log, openBroker, brokers }: Internals): AnyStore {
-  const reason = `the worker of the store "${name}" has left the Citus cluster`
+  const reason = `the worker of the store "${name}" has left the Citus cluster; run "holdfast store move ${name} --to HOST:PORT"`
   const connect = () => Promise.reject(new HoldfastError('STORE_UNAVAILABLE', { reason }))
   const named = Object.fromEntries([...brokers].map(([broker, transport]) => [broker, transport.openBroker]))
   const options = { schema: name, log, broker: openBroker, brokers: named }
@@ -212,18 +210,4 @@ function hasher(nodes: readonly Store[], keyType: string): (key: string) => Prom
       throw errors[0]
     })
   }
-}
-
-async function readLocality(
-  coordinator: Store,
-  table: string,
-  name: string,
-): Promise<{ shards: number; remote: number }> {
-  const [row] = await coordinator.read<{ shards: number; remote: number }>(
-    sql`select count(distinct shardid)::integer as shards, (count(distinct shardid) filter (where p.groupid <> r.groupid))::integer as remote
-      from holdfast_citus.ranges r join pg_dist_shard on logicalrelid = to_regclass(${table})
-        and shardminvalue::numeric <= high and shardmaxvalue::numeric >= low
-      join pg_dist_placement p using (shardid) where store = ${name}`,
-  )
-  return row as { shards: number; remote: number }
 }

@@ -75,6 +75,7 @@ export interface Shards<Tx, Defined> {
    * its rows, but refuses all further work, so the role must own Holdfast's tables. Its `hf` is not closed.
    *
    * If the store's database was dropped and created again, the new one is not changed, and takes over the name.
+   * On Citus, only a store whose worker is lost can be removed. An empty store then takes its name and its keys.
    *
    * @throws CONFIG_INVALID if the store has unfinished work or is the home store, or if it cannot be asked for its
    * work and `force` is not set. Nothing has changed.
@@ -130,7 +131,7 @@ const RemoveSchema = v.object({
  * Spreads an application over several stores. A request, its events, their handlers and its sagas all commit in the
  * store of their key. Does no I/O.
  *
- * `define` runs once for each store. It returns the topics and sagas that requests need, and the worker's list as
+ * `define` runs once for each store, and on Citus again after a move. It returns the topics and sagas that requests need, and the worker's list as
  * `work`. Schedules, leaders and locks use the home store, whichever store defines them.
  *
  * @throws CONFIG_INVALID

@@ -7,6 +7,8 @@
  * - `gone`: the database or its tables do not exist, or it has been sealed by an earlier call.
  * - `unknown`: it cannot be asked. Only the operator can know that it has no work.
  *
+ * On Citus, every key must have a store. So only a lost store is removed, and an empty one takes its name.
+ *
  * The records are deleted last. A record that remains can only refuse a key, so the call can be repeated.
  */
 import { describeUnfinished } from '../../admin/api/queries/unfinished.ts'
@@ -40,7 +42,7 @@ const BATCH_ROWS = 10_000
 
 export async function removeStore(set: StoreSet, name: string, options: RemoveOptions): Promise<Removal> {
   const { home } = await set.open()
-  checkArguments(SUBJECT, set.source.known !== undefined || 'Citus decides which stores exist')
+  const { citus } = set.source
   const own = set.members.get(name)?.internals.store
   const others = await Promise.all(
     [...(await set.stores())].flatMap(([other, store]) =>
@@ -51,9 +53,11 @@ export async function removeStore(set: StoreSet, name: string, options: RemoveOp
   const keys = others.reduce((sum, { records }) => sum + (records?.keys ?? 0), 0)
   const { state, id } = await examine(own, ids)
   checkArguments(SUBJECT, own !== undefined || ids.length + keys > 0 || `there is no store ${show(name)}`)
+  const replace = own && state !== 'replaced' ? await citus?.planReplacement(name) : undefined
+  const keepsName = state === 'replaced' || replace !== undefined
   checkArguments(
     SUBJECT,
-    name !== home || state === 'replaced' || 'the home store cannot be removed',
+    name !== home || keepsName || 'the home store cannot be removed',
     state !== 'unknown' ||
       options.force === true ||
       `the store "${name}" cannot be asked for unfinished work; if that work may be lost, use force`,
@@ -68,7 +72,12 @@ export async function removeStore(set: StoreSet, name: string, options: RemoveOp
     if (records?.id !== undefined || records?.keys)
       await forget(store, name, state === 'replaced' ? id : undefined)
   if (own && state !== 'replaced' && id !== undefined) await forget(own, name, undefined)
-  await set.forget(name, state === 'replaced')
+  await set.forget(name, keepsName)
+  if (replace !== undefined) {
+    await replace()
+    await set.open(true)
+    await set.named(SUBJECT, name).hf.migrate()
+  }
   return { keys, unreachable }
 
   async function refuseUnfinished(tx: Transaction): Promise<void> {

@@ -85,7 +85,8 @@ function forOwnEvents(
     if (runsIn === undefined && origin === undefined) return true // it came through this store's own queue
     if (runsIn === undefined && system === (await set.verify(member))) return name === member.name
     if (key === null) return member.internals.home === member.internals
-    const isHere = (await set.peek(key)) === member
+    // After a move, the store has a new member, while this one may still be finishing its work.
+    const isHere = (await set.peek(key)).name === member.name
     if (!isHere && origin === undefined)
       throw new Error('the event is for another store, but did not travel through the broker')
     // On SQLite, the record must wait for this transaction.

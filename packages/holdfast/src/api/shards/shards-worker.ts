@@ -111,7 +111,10 @@ export function createShardsWorker(set: StoreSet, options: WorkerOptions | undef
       set.onChanged.add(follow)
       await follow()
       life.started()
-      await every(life, SUPERVISION, async () => restartFailed())
+      await every(life, SUPERVISION, async (signal) => {
+        restartFailed()
+        await orAbort(set.open(), signal) // notices a store that has moved
+      })
     })
   }
 

@@ -1,10 +1,14 @@
 /** The private state behind `createShards`: the stores of this process, and the keys that it has checked. */
 import { createHash, randomUUID } from 'node:crypto'
+import { asBackgroundWork } from '../../core/diagnostics/channels.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
+import { orAbort } from '../../core/time/abort.ts'
+import { systemClock } from '../../core/time/clock.ts'
 import { checkArguments, isList, show } from '../../core/validation/arguments.ts'
 import type { Store } from '../../store/store.ts'
 import type { Holdfast } from '../holdfast.ts'
 import { type Internals, internalsOf, type WorkDefinition } from '../internals.ts'
+import type { Cluster } from './citus-catalog.ts'
 import { Directory, ownFact, readFact } from './directory.ts'
 
 export type ShardKey = string | number | bigint
@@ -20,9 +24,18 @@ export interface Layout {
 /** Finds the stores. A layout that needs no I/O is known at once. */
 export interface LayoutSource {
   readonly known?: Layout
+  /** Returns the same layout until a store moves. A store that has not moved keeps its `hf`. */
   find(isMigrating: boolean): Promise<Layout>
-  /** Counts the shards of a store's rows, and those that are on another node than the store. */
-  locality?(name: string): Promise<{ readonly shards: number; readonly remote: number }>
+  readonly citus?: {
+    /** The address of the coordinator. */
+    readonly url: string
+    readCluster(): Promise<Cluster>
+    /**
+     * Checks that a store is lost, and returns a function that assigns its name to the worker that has its rows.
+     * @throws CONFIG_INVALID if the store can be moved instead
+     */
+    planReplacement(name: string): Promise<() => Promise<void>>
+  }
   close?(): Promise<void>
 }
 
@@ -35,6 +48,10 @@ export interface Member {
 }
 
 const MAX_REMEMBERED_KEYS = 100_000
+/** A process that uses its stores asks this often whether one has moved. */
+export const FOLLOW_INTERVAL_MS = 1_000
+/** A slower answer is not awaited. The former place is safe, because a store is sealed before it moves. */
+const FOLLOW_PATIENCE_MS = 500
 
 export class StoreSet {
   readonly source: LayoutSource
@@ -48,6 +65,12 @@ export class StoreSet {
   readonly #keys = new Map<string, Promise<Member>>()
   readonly #found = new Map<string, Promise<Layout>>()
   #layout: Layout | undefined
+  /** The searches run one after another, so that an older layout cannot replace a newer one. */
+  #searching: Promise<unknown> = Promise.resolve()
+  #following: Promise<unknown> | undefined
+  #followAtMs = 0
+  #isFollowFailing = false
+  #retiring: Promise<unknown> = Promise.resolve()
 
   constructor(source: LayoutSource, define: (hf: never, name: string) => Member['shard']) {
     this.source = source
@@ -55,9 +78,14 @@ export class StoreSet {
     if (source.known) this.#adopt(source.known)
   }
 
+  /** Returns the layout. Only the first search and a migration need the coordinator of Citus. */
   async open(isMigrating = false): Promise<Layout> {
-    const find = async () => this.#adopt(await this.source.find(isMigrating))
-    return this.#layout ?? remember(this.#found, String(isMigrating), find)
+    if (this.source.known) return this.source.known
+    if (isMigrating) return this.#search(true)
+    if (this.#layout === undefined) return remember(this.#found, 'first', () => this.#search(false))
+    if (systemClock.monotonic() >= this.#followAtMs) this.#following = asBackgroundWork(() => this.#follow())
+    await this.#following
+    return this.#layout
   }
 
   /** Returns the home store first, and then the others by name. */
@@ -71,20 +99,10 @@ export class StoreSet {
     return new Map(this.inOrder().map(({ name, internals }) => [name, internals.store]))
   }
 
-  /** Runs `define` for a store, without adding it. */
-  prepare(subject: string, name: string, hf: AnyStore, { stores, home }: Layout): Member {
-    const internals = internalsOf(subject, hf)
-    checkArguments(
-      subject,
-      (typeof name === 'string' && /^[\w-]{1,63}$/.test(name)) ||
-        `the name of a store must have 1 to 63 letters, digits, - or _, got ${show(name)}`,
-      !this.members.has(name) || `the store "${name}" exists already`,
-      [...this.members.values()].every((other) => other.hf !== hf) || `"${name}" needs its own holdfast(db)`,
-    )
-    internals.home = internalsOf(subject, stores[home] as AnyStore)
-    const defined = this.#define(hf as never, name)
-    checkArguments(subject, isList('the field work of the definitions', defined?.work))
-    return { name, hf, internals, shard: { ...defined, name, hf } as Member['shard'] }
+  /** Runs `define` for a new store, without adding it. */
+  prepare(subject: string, name: string, hf: AnyStore, layout: Layout): Member {
+    checkArguments(subject, !this.members.has(name) || `the store "${name}" exists already`)
+    return this.#defineMember(subject, name, hf, layout, [...this.members.values()])
   }
 
   async add(member: Member): Promise<void> {
@@ -139,7 +157,8 @@ export class StoreSet {
   }
 
   /** Returns the store of a key, and records it. @throws SHARD_MISMATCH */
-  ownerOf(key: string): Promise<Member> {
+  async ownerOf(key: string): Promise<Member> {
+    await this.open()
     return remember(this.#keys, key, async () => {
       const member = await this.#mapped(key)
       await this.verify(member)
@@ -165,7 +184,9 @@ export class StoreSet {
 
   async close(): Promise<void> {
     await Promise.all([...this.closers].map((close) => close()))
-    await Promise.allSettled(this.#found.values())
+    await this.#searching
+    this.#followAtMs = Number.POSITIVE_INFINITY
+    await this.#retiring
     // The home store closes last, because it has the locks of the others.
     const [home, ...others] = this.inOrder()
     await Promise.all(others.map(({ hf }) => hf.close()))
@@ -181,13 +202,74 @@ export class StoreSet {
     return this.named('the result of storeOf', await (await this.open()).storeOf(key))
   }
 
+  #search(isMigrating: boolean): Promise<Layout> {
+    this.#followAtMs = Number.POSITIVE_INFINITY
+    const found = this.#searching
+      .then(async () => this.#adopt(await this.source.find(isMigrating)))
+      .finally(() => {
+        this.#followAtMs = systemClock.monotonic() + FOLLOW_INTERVAL_MS
+      })
+    this.#searching = found.catch(() => {})
+    return found
+  }
+
+  /** Never rejects. A series of failures is logged once. */
+  async #follow(): Promise<void> {
+    const followed = this.#search(false).then(
+      () => {
+        this.#isFollowFailing = false
+      },
+      (error: unknown) => {
+        if (!this.#isFollowFailing)
+          this.inOrder()[0]?.internals.log.warn('could not ask whether a store has moved; retrying', {
+            error,
+          })
+        this.#isFollowFailing = true
+      },
+    )
+    await orAbort(followed, AbortSignal.timeout(FOLLOW_PATIENCE_MS)).catch(() => {})
+  }
+
+  /** Defines the stores that have moved. The others hold the home store's locks, so they are defined again with it. */
   #adopt(layout: Layout): Layout {
-    if (this.#layout !== undefined) return this.#layout
-    this.members.clear()
-    for (const [name, hf] of Object.entries(layout.stores))
-      this.members.set(name, this.prepare('createShards', name, hf, layout))
+    if (layout === this.#layout) return layout
+    const former = [...this.members.values()]
+    const hasHomeMoved = this.members.get(layout.home)?.hf !== layout.stores[layout.home]
+    const next: Member[] = []
+    for (const [name, hf] of Object.entries(layout.stores)) {
+      const known = this.members.get(name)
+      const stays = known?.hf === hf && !hasHomeMoved
+      next.push(stays ? known : this.#defineMember('createShards', name, hf, layout, next))
+    }
+    for (const member of next) this.members.set(member.name, member)
     this.#layout = layout
+    this.#verified.clear()
+    this.#keys.clear()
+    const moved = former.filter(({ name, hf }) => layout.stores[name] !== hf)
+    for (const { name, internals } of moved) internals.log.info('a store has moved', { store: name })
+    const retired = this.#changed().then(() => Promise.all(moved.map(({ hf }) => hf.close())))
+    this.#retiring = Promise.allSettled([this.#retiring, retired])
     return layout
+  }
+
+  #defineMember(
+    subject: string,
+    name: string,
+    hf: AnyStore,
+    { stores, home }: Layout,
+    others: readonly Member[],
+  ): Member {
+    const internals = internalsOf(subject, hf)
+    checkArguments(
+      subject,
+      (typeof name === 'string' && /^[\w-]{1,63}$/.test(name)) ||
+        `the name of a store must have 1 to 63 letters, digits, - or _, got ${show(name)}`,
+      others.every((other) => other.hf !== hf) || `"${name}" needs its own holdfast(db)`,
+    )
+    internals.home = internalsOf(subject, stores[home] as AnyStore)
+    const defined = this.#define(hf as never, name)
+    checkArguments(subject, isList('the field work of the definitions', defined?.work))
+    return { name, hf, internals, shard: { ...defined, name, hf } as Member['shard'] }
   }
 }
 
@@ -207,6 +289,6 @@ function remember<T>(cache: Map<string, Promise<T>>, key: string, find: () => Pr
   if (cache.size >= MAX_REMEMBERED_KEYS) cache.delete(cache.keys().next().value as string)
   const found = find()
   cache.set(key, found)
-  found.catch(() => cache.delete(key))
+  found.catch(() => cache.get(key) === found && cache.delete(key))
   return found
 }

@@ -3,6 +3,7 @@ import type { StoreSet } from '../../api/shards/store-set.ts'
 import { plural } from '../../core/text/plural.ts'
 import { isCopyComplete, readSeal, seal, unseal } from '../../store/migrations/seal.ts'
 import { requireSchema } from '../../store/transaction/schema-check.ts'
+import { moveCommand } from '../citus/move-command.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Invocation, type Report } from '../command.ts'
 import { CONFIG_OPTION, findConfig, withConfig } from '../config.ts'
@@ -10,6 +11,7 @@ import { STORE_OPTIONS, withStore } from '../open-store.ts'
 import { DRY_RUN } from '../with-admin.ts'
 
 export const storeCommands: readonly Command[] = [
+  moveCommand,
   {
     name: 'store seal',
     summary: "refuse all writes to Holdfast's tables, before you copy them",
@@ -63,6 +65,7 @@ export const storeCommands: readonly Command[] = [
     description: [
       'Is refused while the store has unfinished work. Its database keeps its rows, but refuses all further work.',
       'If the database was dropped and created again, the new one is not changed, and takes over the name.',
+      'On Citus, it replaces a store whose worker is lost with an empty one.',
     ].join('\n'),
     positionals: ['NAME'],
     options: {

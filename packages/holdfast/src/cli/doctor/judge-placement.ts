@@ -1,9 +1,13 @@
+import { silentLog } from '../../core/diagnostics/log.ts'
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { LOCAL_ANCHORS } from '../../store/migrations/citus-sql.ts'
 import { readSeal } from '../../store/migrations/seal.ts'
+import type { Store } from '../../store/store.ts'
 import { HAS_CITUS } from '../../store/transaction/citus-placement.ts'
+import { untilVisible } from '../../store/transaction/citus-visibility.ts'
 import type { OpenedStore } from '../open-store.ts'
-import { type DoctorFinding, ok, problem, warning } from './finding.ts'
+import { type DoctorFinding, problem, warning } from './finding.ts'
+import { judgeCluster } from './judge-cluster.ts'
 
 /** Checks that the address of a store of `createShards` leads to the database that has had its name. */
 export async function judgeIdentity({ shard }: OpenedStore): Promise<DoctorFinding[]> {
@@ -28,11 +32,11 @@ export async function judgeIdentity({ shard }: OpenedStore): Promise<DoctorFindi
 export async function judgePlacement({ store, shard }: OpenedStore): Promise<DoctorFinding[]> {
   const findings: DoctorFinding[] = []
   const has = async (from: string) => (await store.read(`select 1 ${from} limit 1`)).length > 0
-  if (await readSeal(store))
-    findings.push(
-      problem('seal', 'the store is sealed for a move', 'use its copy, after "holdfast store unseal"'),
-    )
-  if ((await has(`where ${HAS_CITUS}`)) && !(await has(`from ${LOCAL_ANCHORS}`)))
+  const advice = shard?.set.source.citus ? 'finish the move' : 'use its copy, after "holdfast store unseal"'
+  if (await readSeal(store)) findings.push(problem('seal', 'the store is sealed for a move', advice))
+  const hasCitus = await has(`where ${HAS_CITUS}`)
+  if (hasCitus) findings.push(...(await judgeVisibility(store)))
+  if (hasCitus && !(await has(`from ${LOCAL_ANCHORS}`)))
     findings.push(
       warning(
         'anchor',
@@ -40,15 +44,24 @@ export async function judgePlacement({ store, shard }: OpenedStore): Promise<Doc
         "on a worker, run rebalance_table_shards('holdfast_citus.anchor'); on the coordinator, run citus_add_local_table_to_metadata('holdfast_citus.coordinator_anchor')",
       ),
     )
-  const locality = await shard?.set.source.locality?.(shard.name)
-  if (locality?.remote === 0) findings.push(ok('locality', 'the rows of its keys are on its own node'))
-  if (locality?.remote)
-    findings.push(
-      warning(
-        'locality',
-        `work is no longer local: ${locality.remote} of its ${locality.shards} shards are on another node`,
-        'their work stays correct, but needs two-phase commit. Move these shards to the store, or the store to them',
-      ),
-    )
+  const citus = shard?.set.source.citus
+  if (shard && citus) findings.push(...judgeCluster(await citus.readCluster(), shard.name))
   return findings
+}
+
+const VISIBILITY_TIMEOUT_MS = 5_000
+
+async function judgeVisibility(store: Store): Promise<DoctorFinding[]> {
+  try {
+    await untilVisible(store, AbortSignal.timeout(VISIBILITY_TIMEOUT_MS), silentLog)
+    return []
+  } catch {
+    return [
+      problem(
+        'visibility',
+        'work waits, because a transaction of this node may still be prepared on another node',
+        'check that all nodes are up, and run recover_prepared_transactions() on this node',
+      ),
+    ]
+  }
 }

@@ -46,10 +46,10 @@ export interface Gauges {
 /** The gauges of `createShards` have the label `store`. */
 export function gaugesOf(given: Store | NamedStores, options: v.InferOutput<typeof MetricsSchema>): Gauges {
   if (typeof given !== 'function') return new StoreGauges(given, options)
-  const all = new Map<string, StoreGauges>()
+  const all = new WeakMap<Store, StoreGauges>()
   const readOne = async ([name, store]: [string, Store]): Promise<Sample[]> => {
-    const gauges = all.get(name) ?? new StoreGauges(store, options)
-    all.set(name, gauges)
+    const gauges = all.get(store) ?? new StoreGauges(store, options)
+    all.set(store, gauges)
     return (await gauges.read()).map((sample) => ({ ...sample, labels: { store: name, ...sample.labels } }))
   }
   return {

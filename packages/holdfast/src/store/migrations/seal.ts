@@ -43,6 +43,15 @@ export function unseal(store: Store): Promise<void> {
   })
 }
 
+/** Drops the schema of a store whose other copy is in use. The first statement fails unless the store is sealed. */
+export function dropSealed(store: Store): Promise<void> {
+  const drops = [
+    `drop function ${namesOf(store).nameOf('sealed')} cascade`,
+    `drop schema ${store.dialect.quoteName(store.schema as string)} cascade`,
+  ]
+  return run(store, async (tx) => void (await tx.execute(localDdl(...drops))))
+}
+
 /** Returns undefined if the store is not sealed. */
 export async function readSeal(store: Store): Promise<'original' | 'copy' | undefined> {
   if (store.dialect.name !== 'postgres') return undefined

@@ -38,11 +38,6 @@ export function untilVisible(store: Store, signal: AbortSignal, log: Log): Promi
   return checks.wait(signal, log)
 }
 
-/** Returns the names of the transactions that have committed on this node, but are still prepared on another. */
-export function readUnresolved(store: Store): Promise<string[]> {
-  return new Checks(store).next()
-}
-
 interface Node {
   readonly groupid: number
   readonly host: string
@@ -72,7 +67,7 @@ class Checks {
     for (let round = 1; ; round++) {
       let error: unknown
       try {
-        const unresolved = await orAbort(this.next(), signal)
+        const unresolved = await orAbort(this.#nextCheck(), signal)
         // Later transactions cannot belong to this work, and must not starve it.
         awaited = awaited?.filter((gid) => unresolved.includes(gid)) ?? unresolved
         if (awaited.length === 0) return
@@ -92,7 +87,7 @@ class Checks {
   }
 
   /** All callers that arrive during one check share the following one. */
-  next(): Promise<string[]> {
+  #nextCheck(): Promise<string[]> {
     if (this.#next !== undefined) return this.#next
     this.#next = asBackgroundWork(() =>
       this.#running.then(() => {
@@ -104,6 +99,7 @@ class Checks {
     return this.#next
   }
 
+  /** Returns the transactions that have committed on this node, but are still prepared on another. */
   async #check(): Promise<string[]> {
     const unresolved: string[] = []
     for (const node of await readNodes(this.#store)) {

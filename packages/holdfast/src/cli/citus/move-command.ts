@@ -1,0 +1,173 @@
+import { type Address, printAddress, urlOf } from '../../api/shards/citus-catalog.ts'
+import { isHoldfastError } from '../../core/errors/errors.ts'
+import { messageOf } from '../../core/errors/thrown.ts'
+import { printAge } from '../../core/text/print-age.ts'
+import { withoutLogins } from '../../core/text/secrets.ts'
+import { translatePostgresError } from '../../store/postgres/postgres-errors.ts'
+import { CliError, usageError } from '../cli-error.ts'
+import { type Command, EXIT, hasFlag, type Invocation, type Report, textValue } from '../command.ts'
+import { CONFIG_OPTION, withConfig } from '../config.ts'
+import { describeCommandError } from '../describe-error.ts'
+import type { Io } from '../io.ts'
+import { loadDriver } from '../load-driver.ts'
+import { configFile, openStoreAt, storeAddress, withApplicationAddress } from '../open-store.ts'
+import { terminalText } from '../terminal-text.ts'
+import { type MoveRequest, StoreMove, TRANSFER_MODES } from './move-store.ts'
+
+const PROGRESS_INTERVAL_MS = 5_000
+
+export const moveCommand: Command = {
+  name: 'store move',
+  summary: 'move a store and its shards to another worker of Citus',
+  description: [
+    "Needs pg_dump and pg_restore, and a role that owns the store and the distributed tables. The store's keys wait while its tables are copied. Running processes follow without a restart.",
+    "If the command is interrupted, repeat it. To give up, repeat it with the store's former worker.",
+  ].join('\n'),
+  positionals: ['NAME'],
+  options: {
+    to: { type: 'string', value: 'HOST:PORT', summary: 'the new worker, as pg_dist_node names it' },
+    'shard-transfer-mode': {
+      type: 'string',
+      value: 'MODE',
+      summary: 'how Citus moves the shards: auto (default), force_logical or block_writes',
+    },
+    'dry-run': { type: 'boolean', summary: 'check and list the steps, and change nothing' },
+    store: { type: 'string', value: 'URL', summary: 'the coordinator; default: that of holdfast.config.ts' },
+    config: CONFIG_OPTION,
+  },
+  examples: [
+    { line: 'holdfast store move holdfast_4 --to worker-3:5432 --dry-run', does: 'list the steps of a move' },
+  ],
+  async run(invocation) {
+    const [name = ''] = invocation.positionals
+    const to = textValue(invocation, 'to')
+    if (to === undefined) throw usageError('pass --to HOST:PORT')
+    const mode = textValue(invocation, 'shard-transfer-mode') ?? 'auto'
+    const transferMode = TRANSFER_MODES.find((known) => known === mode)
+    if (transferMode === undefined)
+      throw usageError(`--shard-transfer-mode must be one of ${TRANSFER_MODES.join(', ')}`)
+    const coordinatorUrl = await findCoordinator(invocation)
+    const session = await connect(coordinatorUrl)
+    const opened = new Map<string, Awaited<ReturnType<typeof openStoreAt>>>()
+    const progress = new Progress(invocation.io)
+    try {
+      return await report(invocation, {
+        name,
+        to,
+        transferMode,
+        coordinatorUrl,
+        env: invocation.io.env,
+        query: async <Row>(text: string) => (await session.query(text)).rows as Row[],
+        async storeAt(address: Address) {
+          const inSchema = { ...invocation, values: { schema: name } }
+          const one =
+            opened.get(printAddress(address)) ?? (await openStoreAt(urlOf(coordinatorUrl, address), inSchema))
+          opened.set(printAddress(address), one)
+          return one.store
+        },
+        progress: (step, detail) => progress.begin(step, detail),
+      })
+    } finally {
+      progress.end()
+      await Promise.all([session.end(), ...[...opened.values()].map((one) => one.close())])
+    }
+  },
+}
+
+async function report(invocation: Invocation, request: MoveRequest): Promise<Report> {
+  const { name, to } = request
+  const dryRun = hasFlag(invocation, 'dry-run')
+  const move = new StoreMove(request)
+  const { warnings } = move
+  try {
+    const steps = await (dryRun ? move.preview() : move.run())
+    const outcome = dryRun
+      ? [`would move the store "${name}" to ${to}:`, ...steps.map((step) => `  ${step}`)]
+      : [`moved the store "${name}" to ${to}`]
+    return {
+      exitCode: warnings.length > 0 ? EXIT.problem : EXIT.ok,
+      text: [
+        ...(steps.length > 0 ? outcome : [`the store "${name}" and its shards are on ${to} already`]),
+        ...warnings,
+      ],
+      data: { store: name, to, steps, warnings, dryRun },
+    }
+  } catch (thrown) {
+    if (thrown instanceof CliError) throw thrown
+    // Citus puts the remedy into the hint.
+    const { hint } = thrown as { hint?: string }
+    const error = withoutLogins(
+      isHoldfastError(thrown) ? describeCommandError(thrown).message : messageOf(thrown),
+    )
+    return {
+      exitCode: EXIT.problem,
+      text: [
+        `could not move the store "${name}"; fix the cause, and repeat the command`,
+        ...error.split('\n'),
+        ...(hint ? [hint] : []),
+        ...warnings,
+      ],
+      data: { store: name, to, error, warnings, dryRun },
+    }
+  }
+}
+
+async function findCoordinator(invocation: Invocation): Promise<string> {
+  const file = configFile(invocation)
+  if (file !== undefined) {
+    const url = await withConfig(file, async ({ shards }) => shards?.source.citus?.url)
+    if (url === undefined)
+      throw usageError(`${file} does not use citusStores; to move another store, see "holdfast store seal"`)
+    return url
+  }
+  const address = storeAddress(withApplicationAddress(invocation))
+  if (address.kind !== 'postgres') throw usageError('--store must be the address of the coordinator')
+  return address.url
+}
+
+interface Session {
+  on(event: 'error', listener: () => void): unknown
+  connect(): Promise<unknown>
+  query(text: string): Promise<{ rows: unknown[] }>
+  end(): Promise<void>
+}
+
+async function connect(connectionString: string): Promise<Session> {
+  const { Client } = await loadDriver<{ Client: new (options: object) => Session }>('pg', 'PostgreSQL')
+  const session = new Client({
+    connectionString,
+    connectionTimeoutMillis: 8_000,
+    application_name: 'holdfast-cli',
+  })
+  session.on('error', () => {}) // the next statement fails
+  await session.connect().catch((error: unknown) => Promise.reject(translatePostgresError(error, 'connect')))
+  await session.query('set statement_timeout = 0; set idle_session_timeout = 0')
+  return session
+}
+
+/** Prints each step as it begins, and again while it lasts. */
+class Progress {
+  readonly #io: Io
+  #step: string | undefined
+  #timer: NodeJS.Timeout | undefined
+
+  constructor(io: Io) {
+    this.#io = io
+  }
+
+  begin(step: string, detail?: () => string): void {
+    const print = (line: string) => this.#io.err(terminalText([line], this.#io))
+    if (step !== this.#step) print(step)
+    this.end()
+    const startMs = performance.now()
+    this.#step = step
+    this.#timer = setInterval(
+      () => print(`  running for ${printAge(performance.now() - startMs)}${detail ? `, ${detail()}` : ''}`),
+      PROGRESS_INTERVAL_MS,
+    )
+  }
+
+  end(): void {
+    clearInterval(this.#timer)
+  }
+}
