@@ -97,6 +97,28 @@ describe.each(storeKinds)('a start on %s', (kind) => {
     ).toHaveLength(1)
   })
 
+  it.each(['one transaction', 'two calls'])(
+    'is not skipped for a running job with its unique key that was cancelled, in %s',
+    async (how) => {
+      const { hf } = await freshShop(kind)
+      const [begun, ended] = [deferred<void>(), deferred<void>()]
+      async function work(version: number): Promise<number> {
+        begun.resolve()
+        if (version === 1) await ended.promise
+        return version
+      }
+      const sync = hf.job('sync', work, { uniqueKey: () => 'ada' })
+      await hf.worker([sync]).start()
+      const old = await sync.start(hf, 1)
+      await begun.promise
+      const next = await (how === 'two calls'
+        ? old.cancel().then(() => sync.start(hf, 2))
+        : hf.transaction((tx) => old.cancel({ tx }).then(() => sync.start(tx, 2))))
+      ended.resolve()
+      expect([next.isNew, await next.result()]).toEqual([true, 2])
+    },
+  )
+
   it.each([
     ['a NUL', 'a\0'],
     ['401 characters', 'x'.repeat(401)],
