@@ -77,6 +77,12 @@ describe.each(inThisRun(storeKinds))('a retry on %s', (kind) => {
     expect(await retry()).toEqual(['completed'])
   })
 
+  it('stays on the path of a patch from which it continues, if a later call has an unknown outcome', async () => {
+    const { fail, mail } = await scene()
+    const { retry } = await fail(async (s) => s.patched('v2') && mail(s))
+    expect(await retry({ from: 'v2' })).toEqual(['completed'])
+  })
+
   it('does not skip a payout after the claim of the payouts has run again', async () => {
     const { fail, isDown, effects } = await scene()
     const { retry, repeats } = await fail(async (s) => {

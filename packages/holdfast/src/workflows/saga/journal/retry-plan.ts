@@ -179,7 +179,8 @@ function decidedBefore(cut: number, calls: readonly CallRow[], forced: ReadonlyS
 /** Returns the row with which the call continues, or undefined if it is made anew. */
 function atTheCut(saga: JournalTree, row: CallRow, isForced: boolean): CallRow | undefined {
   // New code may not have the call at all.
-  if (isForced && (saga.waitsForCode || row.kind === 'patch')) return undefined
+  if (isForced && saga.waitsForCode) return undefined
+  // Without its row, a patch would take the old path, because later rows of its branch may stay.
   if (row.kind === 'patch') return row
   if (isGroup(row)) return isForced ? undefined : reopened(row)
   if (row.kind === 'child') {
