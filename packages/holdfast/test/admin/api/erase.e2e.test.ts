@@ -91,7 +91,7 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
       { action: 'data.erase', filter: { sagaId: 'ada' } },
       { ...ANN, dryRun: true },
     )
-    expect(early.skipped.map(({ id }) => id)).toEqual(['saga ada', 'saga ada/label'])
+    expect(early.skipped.map(({ id }) => id).sort()).toEqual(['saga ada', 'saga ada/label'])
     await worker.drain()
     const [before, other] = [await columnsWith(db, ADA), await columnsWith(db, BOB)]
     expect(new Set(before.map((column) => column.split('.')[0])).size).toBe(7)
