@@ -67,7 +67,9 @@ async def publish(
     await db.flush()
     if isinstance(delay_ms, datetime) or delay_ms > 0:
         into = f"{db.table(schema, 'outbox_later')} ({_COLUMNS}, due_at_ms)"
-        due, ms = ("?", epoch_ms(delay_ms)) if isinstance(delay_ms, datetime) else (f"{db.now_ms} + ?", delay_ms)
+        due, ms = (
+            ("?", epoch_ms(delay_ms)) if isinstance(delay_ms, datetime) else (f"{db.now_ms} + ?", delay_ms)
+        )
         await db.run(f"insert into {into} values ({_MARKS}, {due})", *row, ms)
         return message_id
     if order == "commit" and db.is_postgres:
