@@ -58,8 +58,8 @@ const ONLY_IN_FULL_RUN = [
   `${LIBRARIES}/bursts.e2e.test.ts`,
   // A migration of a million rows.
   '**/store/migrations/under-load.fault.test.ts',
-  // The plans for a large backlog, and for 100,000 rows in every table.
-  'test/idle/{no-jit,no-scans}.e2e.test.ts',
+  // The plans for a large backlog.
+  'test/idle/no-jit.e2e.test.ts',
   // Rates of idle processes.
   'test/idle/growth.e2e.test.ts',
   'test/idle/many-stores.e2e.test.ts',
