@@ -1,4 +1,4 @@
-/** A job is a saga with one step, and with the defaults of a job queue. It has no engine of its own. */
+/** A job is a saga with one step, and with the defaults of a job queue. It has no separate engine. */
 import * as v from 'valibot'
 import { isHoldfastError } from '../core/errors/errors.ts'
 import { checkArguments, isFunction, isName } from '../core/validation/arguments.ts'
