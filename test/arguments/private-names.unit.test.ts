@@ -14,7 +14,7 @@ const PRIVATE = new RegExp(
   [
     `\\b(${FUNCTIONS.join('|')})\\b`,
     // A method of a private object. Names of failpoints have a third part.
-    '(?<![\\w./-])(outbox|inbox|store|election)\\.(?!(db|ts|md|retentionMs)\\b)[a-z]\\w*\\b(?![.-]\\w)',
+    '(?<![\\w./-])(outbox|inbox|store|election)\\.(?!(db|ts|mjs|md|retentionMs)\\b)[a-z]\\w*\\b(?![.-]\\w)',
     '\\breplica\\.(start|receive)\\b',
     '\\btwoPhase\\.(takeOver\\b|recovery\\()',
   ].join('|'),
