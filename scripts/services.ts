@@ -3,9 +3,9 @@
  * on 127.0.0.1 and keep their data in a temporary folder. Prints the environment variables for the tests and
  * runs until Ctrl-C. With `--docker`, it only prints the variables for compose.yaml.
  */
-import { kafkaServer } from '../test/support/kafka.ts'
-import { startPostgres } from '../test/support/postgres-server.ts'
-import { openRunFolder } from '../test/support/run-folder.ts'
+import { kafkaServer } from '#support/kafka'
+import { startPostgres } from '#support/postgres-server'
+import { openRunFolder } from '#support/run-folder'
 import {
   etcdServer,
   natsServer,
@@ -14,7 +14,7 @@ import {
   type Server,
   stopSharedServers,
   zookeeperServer,
-} from '../test/support/servers.ts'
+} from '#support/servers'
 
 const COMPOSE_URLS = {
   POSTGRES: 'postgres://postgres@127.0.0.1:5432/postgres',

@@ -1,8 +1,8 @@
 /** Installs, migrates and starts an example application on temporary servers. Ctrl-C removes the servers. */
 import { spawn } from 'node:child_process'
-import { startPostgres } from '../../test/support/postgres-server.ts'
-import { openRunFolder } from '../../test/support/run-folder.ts'
-import { rabbitmqServer, stopSharedServers } from '../../test/support/servers.ts'
+import { startPostgres } from '#support/postgres-server'
+import { openRunFolder } from '#support/run-folder'
+import { rabbitmqServer, stopSharedServers } from '#support/servers'
 import { APPS, folderOf, install, npm, pack } from './install.ts'
 
 const app = APPS.find((name) => name.startsWith(`${process.argv[2]}-`))

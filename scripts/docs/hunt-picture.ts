@@ -3,8 +3,8 @@ import assert from 'node:assert'
 import { spawnSync } from 'node:child_process'
 import { chmodSync, readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
+import { tempFolder } from '#support/files'
 import { launchChromium } from '../../packages/holdfast/test/admin/studio/chromium.ts'
-import { tempFolder } from '../../test/support/files.ts'
 
 using folder = tempFolder('picture')
 chmodSync(folder.path, 0o755)

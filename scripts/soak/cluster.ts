@@ -15,9 +15,9 @@ import { type AddressInfo, connect, createServer } from 'node:net'
 import { join } from 'node:path'
 import { pipeline } from 'node:stream'
 import pg from 'pg'
-import { freePorts } from '../../test/support/ports.ts'
-import { findBinary } from '../../test/support/servers.ts'
-import { until } from '../../test/support/wait.ts'
+import { freePorts } from '#support/ports'
+import { findBinary } from '#support/servers'
+import { until } from '#support/wait'
 
 const DEBIAN_POSTGRES = '/usr/lib/postgresql'
 const SLOWLY = { intervalMs: 500, deadlineMs: 300_000 }

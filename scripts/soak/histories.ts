@@ -6,10 +6,10 @@
  */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { checkDelivery } from '../../test/support/history/check-delivery.ts'
-import type { HistoryEvent } from '../../test/support/history/event.ts'
-import { describeVerdict } from '../../test/support/history/verdict.ts'
-import { openSqlite } from '../../test/support/sqlite.ts'
+import { checkDelivery } from '#support/history/check-delivery'
+import type { HistoryEvent } from '#support/history/event'
+import { describeVerdict } from '#support/history/verdict'
+import { openSqlite } from '#support/sqlite'
 import { query } from './cluster.ts'
 import { GROUPS, type Group, type JournalLine, type Places } from './routes.ts'
 

@@ -1,7 +1,7 @@
 import { randomInt } from 'node:crypto'
 import { appendFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type Fixture, startFixture } from '../../test/support/process.ts'
+import { type Fixture, startFixture } from '#support/process'
 import type { Places } from './routes.ts'
 
 const ROLES = ['publisher', 'publisher', 'relay', 'relay', 'consumer', 'consumer'] as const

@@ -5,6 +5,9 @@ import { drizzle } from 'drizzle-orm/node-postgres'
 import { pgTable, text } from 'drizzle-orm/pg-core'
 import pg from 'pg'
 import { z } from 'zod'
+import { createOutbox, startConsumer } from '#support/message-engines'
+import { hfOn, locksOn, startReplication, twoPhaseOn } from '#support/on-store'
+import { until } from '#support/wait'
 import { openHoldfast } from '../../examples/food-delivery/shared/open-holdfast.ts'
 import { internalsOf } from '../../packages/holdfast/src/api/internals.ts'
 import { createReplica } from '../../packages/holdfast/src/api/replica.ts'
@@ -17,11 +20,6 @@ import { sql } from '../../packages/holdfast/src/store/sql/sql.ts'
 import type { Store } from '../../packages/holdfast/src/store/store.ts'
 import { install } from '../../packages/holdfast/test/integrations/libraries/install.ts'
 import { saga, sagaRunner } from '../../packages/holdfast/test/workflows/saga/engine.ts'
-import { createOutbox, startConsumer } from '../../test/support/message-engines.ts'
-
-import { hfOn, locksOn, startReplication, twoPhaseOn } from '../../test/support/on-store.ts'
-
-import { until } from '../../test/support/wait.ts'
 import { type Fault, openShop, type Shop } from './shop.ts'
 
 export type BadNight = Awaited<ReturnType<typeof startBadNight>>

@@ -1,7 +1,7 @@
+import { startPostgres } from '#support/postgres-server'
+import { openRunFolder } from '#support/run-folder'
 import { studio } from '../../packages/holdfast/test/admin/on-store.ts'
 import { listen } from '../../packages/holdfast/test/admin/studio/http.ts'
-import { startPostgres } from '../../test/support/postgres-server.ts'
-import { openRunFolder } from '../../test/support/run-folder.ts'
 import { startBadNight } from './bad-night.ts'
 
 /** Serves the studio for a temporary database, which is deleted when the process exits. */

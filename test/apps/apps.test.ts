@@ -4,13 +4,13 @@
  */
 
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest'
+import { tempFolder } from '#support/files'
+import { type FreshPool, freshPool } from '#support/postgres'
+import { rabbitmqServer } from '#support/servers'
+import { postgres } from '#support/store-engines'
+import { until } from '#support/wait'
 import { listLeases } from '../../packages/holdfast/src/primitives/lease/list.ts'
 import { APPS, folderOf, install, npm, pack } from '../../scripts/apps/install.ts'
-import { tempFolder } from '../support/files.ts'
-import { type FreshPool, freshPool } from '../support/postgres.ts'
-import { rabbitmqServer } from '../support/servers.ts'
-import { postgres } from '../support/store-engines.ts'
-import { until } from '../support/wait.ts'
 import { addTriggers, closeGate, REFUSED_SEATS, type Service, startService } from './driver.ts'
 
 const tarball = await pack(tempFolder('package').path)

@@ -4,9 +4,9 @@ import { spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import type pg from 'pg'
+import { freePorts, isListening } from '#support/ports'
+import { until } from '#support/wait'
 import { type App, folderOf } from '../../scripts/apps/install.ts'
-import { freePorts, isListening } from '../support/ports.ts'
-import { until } from '../support/wait.ts'
 
 export type Service = Awaited<ReturnType<typeof startService>>
 

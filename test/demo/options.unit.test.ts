@@ -1,8 +1,8 @@
 import { readdirSync } from 'node:fs'
 import { expect, it, onTestFinished } from 'vitest'
+import { tempFolder } from '#support/files'
 import { DEFAULT_FLOW, readOptions as read } from '../../examples/food-delivery/options.ts'
 import { checkOutputPaths } from '../../examples/food-delivery/outputs.ts'
-import { tempFolder } from '../support/files.ts'
 
 const readOptions = (argv: readonly string[]) => read(argv, DEFAULT_FLOW)
 

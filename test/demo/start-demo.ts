@@ -3,7 +3,7 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { existsSync, readdirSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { expect, onTestFinished } from 'vitest'
-import { tempFolder } from '../support/files.ts'
+import { tempFolder } from '#support/files'
 
 const main = fileURLToPath(new URL('../../dist/examples/food-delivery/main.js', import.meta.url))
 

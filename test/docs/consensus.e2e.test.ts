@@ -3,9 +3,9 @@ import { spawnSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, it } from 'vitest'
-import { linkPackages, root } from '../support/checkout.ts'
-import { tempFolder } from '../support/files.ts'
-import { describeWith, etcdServer } from '../support/servers.ts'
+import { linkPackages, root } from '#support/checkout'
+import { tempFolder } from '#support/files'
+import { describeWith, etcdServer } from '#support/servers'
 import { type Block, readBlocks } from './blocks.ts'
 
 describeWith(await etcdServer(), 'the page on consensus', (url) => {

@@ -3,10 +3,10 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { expect, it } from 'vitest'
+import { postgres } from '#support/store-engines'
 import { migrations } from '../../packages/holdfast/src/admin/tables/index.ts'
 import { failpointNames } from '../../packages/holdfast/src/core/diagnostics/failpoint-names.ts'
 import { printMigrations } from '../../packages/holdfast/src/store/migrations/migration-sql.ts'
-import { postgres } from '../support/store-engines.ts'
 
 const root = fileURLToPath(new URL('../..', import.meta.url))
 const page = (name: string): string => readFileSync(join(root, 'docs', name), 'utf8')

@@ -7,9 +7,9 @@ import { spawnSync } from 'node:child_process'
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, it } from 'vitest'
-import { linkPackages, root } from '../support/checkout.ts'
-import { tempFolder } from '../support/files.ts'
-import { freshDatabase } from '../support/postgres.ts'
+import { linkPackages, root } from '#support/checkout'
+import { tempFolder } from '#support/files'
+import { freshDatabase } from '#support/postgres'
 import { readBlocks } from './blocks.ts'
 
 it('leads from an empty folder to a race that is found and fixed', async () => {

@@ -6,9 +6,9 @@ import { spawn, spawnSync } from 'node:child_process'
 import { chmodSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
-import { root } from '../support/checkout.ts'
-import { tempFolder } from '../support/files.ts'
-import { until } from '../support/wait.ts'
+import { root } from '#support/checkout'
+import { tempFolder } from '#support/files'
+import { until } from '#support/wait'
 import { type Block, readBlocks } from './blocks.ts'
 
 const blocks = readBlocks(readFileSync(join(root, 'README.md'), 'utf8'))

@@ -3,8 +3,8 @@ import { spawnSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
-import { linkPackages, root } from '../support/checkout.ts'
-import { tempFolder } from '../support/files.ts'
+import { linkPackages, root } from '#support/checkout'
+import { tempFolder } from '#support/files'
 import { type Block, readBlocks } from './blocks.ts'
 
 it('leads two shops through a conflict to the report of their head office', () => {

@@ -4,10 +4,10 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, it } from 'vitest'
-import { linkPackages, root } from '../support/checkout.ts'
-import { tempFolder } from '../support/files.ts'
-import { openSqlite } from '../support/sqlite.ts'
-import { until } from '../support/wait.ts'
+import { linkPackages, root } from '#support/checkout'
+import { tempFolder } from '#support/files'
+import { openSqlite } from '#support/sqlite'
+import { until } from '#support/wait'
 
 function start(
   cwd: string,

@@ -2,8 +2,8 @@
 import { spawnSync } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import { describe, expect, inject, it } from 'vitest'
+import { startFixture } from '#support/process'
 import type { Run } from '../../examples/bank/run-ways.ts'
-import { startFixture } from '../support/process.ts'
 
 const main = new URL('../../examples/bank/main.ts', import.meta.url)
 

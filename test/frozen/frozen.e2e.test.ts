@@ -5,10 +5,10 @@ import { createAdmin } from 'holdfast/admin'
 import { createLocks, fence } from 'holdfast/lock'
 import { advance } from 'holdfast/testing'
 import { expect, it, onTestFinished } from 'vitest'
+import { tempFolder } from '#support/files'
+import { freshPool } from '#support/postgres'
+import { openSqlite } from '#support/sqlite'
 import manifest from '../../packages/holdfast/package.json' with { type: 'json' }
-import { tempFolder } from '../support/files.ts'
-import { freshPool } from '../support/postgres.ts'
-import { openSqlite } from '../support/sqlite.ts'
 import { DAY_MS, OPTIONS, openShop, RECEIPT } from './shop.ts'
 
 const dumps = readdirSync(new URL('dumps', import.meta.url))

@@ -11,10 +11,10 @@ import { hostname } from 'node:os'
 import { join } from 'node:path'
 import { HoldfastError, holdfast } from 'holdfast'
 import { createLocks, fence } from 'holdfast/lock'
+import { tempFolder } from '#support/files'
+import { debianPostgres, startPostgres } from '#support/postgres-server'
+import { until } from '#support/wait'
 import manifest from '../../packages/holdfast/package.json' with { type: 'json' }
-import { tempFolder } from '../support/files.ts'
-import { debianPostgres, startPostgres } from '../support/postgres-server.ts'
-import { until } from '../support/wait.ts'
 import { DAY_MS, note, OPTIONS, openShop } from './shop.ts'
 
 Error.stackTraceLimit = 0 // stored errors must not contain the paths of this checkout

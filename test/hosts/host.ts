@@ -1,8 +1,8 @@
 import { expect, onTestFailed, onTestFinished } from 'vitest'
-import { freePorts, isListening } from '../support/ports.ts'
-import { freshPool } from '../support/postgres.ts'
-import { spawnProcess, type TestProcess } from '../support/process-killer.ts'
-import { until } from '../support/wait.ts'
+import { freePorts, isListening } from '#support/ports'
+import { freshPool } from '#support/postgres'
+import { spawnProcess, type TestProcess } from '#support/process-killer'
+import { until } from '#support/wait'
 
 /** Prepares a database and a port for one shop. */
 export async function openHost(cwd: string) {

@@ -2,11 +2,11 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeAll, expect, it, onTestFinished } from 'vitest'
+import { root } from '#support/checkout'
+import { tempFolder } from '#support/files'
+import { until } from '#support/wait'
 import { folderOf, install, pack } from '../../scripts/apps/install.ts'
 import { readBlocks } from '../docs/blocks.ts'
-import { root } from '../support/checkout.ts'
-import { tempFolder } from '../support/files.ts'
-import { until } from '../support/wait.ts'
 import { DISHES, openHost } from './host.ts'
 
 const folder = folderOf('nextjs')

@@ -3,10 +3,10 @@ import { copyFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type BuildOptions, build } from 'esbuild'
 import { beforeAll, expect, it } from 'vitest'
+import { root } from '#support/checkout'
+import { tempFolder } from '#support/files'
+import { until } from '#support/wait'
 import { npm, pack } from '../../scripts/apps/install.ts'
-import { root } from '../support/checkout.ts'
-import { tempFolder } from '../support/files.ts'
-import { until } from '../support/wait.ts'
 import { DISHES, openHost } from './host.ts'
 
 const here = join(root, 'test/hosts')

@@ -1,9 +1,9 @@
 import { holdfast } from 'holdfast/pg'
 import pg from 'pg'
 import { expect, it } from 'vitest'
+import { freshHoldfast } from '#support/fresh-holdfast'
 import { createCleanup } from '../../packages/holdfast/src/admin/tables/cleanup.ts'
 import { internalsOf } from '../../packages/holdfast/src/api/internals.ts'
-import { freshHoldfast } from '../support/fresh-holdfast.ts'
 
 const SERIES = 'from generate_series(1, 3000) as i'
 const records = (scope: string): string =>

@@ -2,8 +2,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { createAdmin } from 'holdfast/admin'
 import * as v from 'valibot'
 import { beforeEach, expect, it } from 'vitest'
-import { freshDatabase } from '../support/postgres.ts'
-import { until } from '../support/wait.ts'
+import { freshDatabase } from '#support/postgres'
+import { until } from '#support/wait'
 import {
   idleDrain,
   idleLeaders,

@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import * as v from 'valibot'
 import { beforeEach, expect, it } from 'vitest'
+import { freshDatabase } from '#support/postgres'
+import { until } from '#support/wait'
 import { deferred } from '../../packages/holdfast/src/core/time/deferred.ts'
-import { freshDatabase } from '../support/postgres.ts'
-import { until } from '../support/wait.ts'
 import { Process, times } from './growth.ts'
 
 let url: string

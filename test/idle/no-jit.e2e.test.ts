@@ -6,8 +6,8 @@ import { holdfast } from 'holdfast/pg'
 import pg from 'pg'
 import * as v from 'valibot'
 import { expect, it } from 'vitest'
-import { freshHoldfast } from '../support/fresh-holdfast.ts'
-import { until } from '../support/wait.ts'
+import { freshHoldfast } from '#support/fresh-holdfast'
+import { until } from '#support/wait'
 
 const DEFAULT_JIT_ABOVE_COST = 100_000
 const EXPLAIN = ['min_duration=0', 'settings=on', 'format=json', 'level=notice', 'nested_statements=on']

@@ -11,11 +11,11 @@ import { createTwoPhase } from 'holdfast/two-phase'
 import pg from 'pg'
 import * as v from 'valibot'
 import { expect, it, onTestFinished, vi } from 'vitest'
+import { freshHoldfast } from '#support/fresh-holdfast'
+import { until } from '#support/wait'
 import { aborted } from '../../packages/holdfast/src/core/time/abort.ts'
 import { systemClock } from '../../packages/holdfast/src/core/time/clock.ts'
 import { createMetrics } from '../../packages/holdfast/src/integrations/prometheus/index.ts'
-import { freshHoldfast } from '../support/fresh-holdfast.ts'
-import { until } from '../support/wait.ts'
 import { fillAllTables, ROWS, turnOver } from './fill.ts'
 
 /** A gauge counts up to 10,000 rows. */

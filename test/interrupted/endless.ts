@@ -3,9 +3,9 @@ import { spawn } from 'node:child_process'
 import { readdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { it } from 'vitest'
-import { RUN_FOLDER } from '../support/files.ts'
-import { startPostgres } from '../support/postgres-server.ts'
-import { natsServer, rabbitmqServer, redisServer } from '../support/servers.ts'
+import { RUN_FOLDER } from '#support/files'
+import { startPostgres } from '#support/postgres-server'
+import { natsServer, rabbitmqServer, redisServer } from '#support/servers'
 
 it('never ends', { timeout: 600_000 }, async () => {
   const [postgres] = await Promise.all([

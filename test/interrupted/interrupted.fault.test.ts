@@ -1,8 +1,8 @@
 import { spawn } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
 import { expect, it, onTestFinished } from 'vitest'
-import { tempFolder } from '../support/files.ts'
-import { until } from '../support/wait.ts'
+import { tempFolder } from '#support/files'
+import { until } from '#support/wait'
 
 const VITEST = 'node_modules/vitest/vitest.mjs'
 

@@ -2,7 +2,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import * as v from 'valibot'
-import { until } from '../support/wait.ts'
+import { until } from '#support/wait'
 import { DAY_MS } from './plan.ts'
 import type { Production } from './production.ts'
 

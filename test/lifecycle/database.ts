@@ -6,9 +6,9 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import pg from 'pg'
-import { tempFolder } from '../support/files.ts'
-import { debianPostgres, type PostgresServer, startPostgres } from '../support/postgres-server.ts'
-import { until } from '../support/wait.ts'
+import { tempFolder } from '#support/files'
+import { debianPostgres, type PostgresServer, startPostgres } from '#support/postgres-server'
+import { until } from '#support/wait'
 
 const CLOCK_SOURCE = fileURLToPath(new URL('shifted-clock.c', import.meta.url))
 const run = (program: string, args: string[]) => promisify(execFile)(join(debianPostgres(), program), args)

@@ -1,5 +1,5 @@
 /** The checks that must look at the running system, because a later cleanup deletes their evidence. */
-import { until } from '../support/wait.ts'
+import { until } from '#support/wait'
 import { ENCODER_SLOTS } from './application.ts'
 import { isRemembered } from './customers.ts'
 import { had, isActive } from './ledger.ts'

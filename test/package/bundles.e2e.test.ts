@@ -6,8 +6,8 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { build } from 'esbuild'
 import { describe, expect, it } from 'vitest'
-import { root } from '../support/checkout.ts'
-import { tempFolder } from '../support/files.ts'
+import { root } from '#support/checkout'
+import { tempFolder } from '#support/files'
 
 const manifest = JSON.parse(readFileSync(join(root, 'packages/holdfast/package.json'), 'utf8'))
 const entries = Object.keys(manifest.exports)

@@ -5,10 +5,10 @@ import { spawnSync } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { root } from '#support/checkout'
+import { tempFolder } from '#support/files'
+import { INSTALL_MS, nodeBinary } from '#support/node-binary'
 import { readBlocks } from '../docs/blocks.ts'
-import { root } from '../support/checkout.ts'
-import { tempFolder } from '../support/files.ts'
-import { INSTALL_MS, nodeBinary } from '../support/node-binary.ts'
 
 // This file downloads packages. See `offline` in vitest.config.ts.
 process.env.NODE_EXTRA_CA_CERTS = process.env.HOLDFAST_TEST_CA_CERTS ?? ''

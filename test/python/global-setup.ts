@@ -5,7 +5,7 @@
 import { execFileSync } from 'node:child_process'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { root } from '../support/checkout.ts'
+import { root } from '#support/checkout'
 
 export default function setup(): void {
   const base = process.env.PYTHON ?? 'python3'

@@ -5,11 +5,11 @@ import { appendFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } f
 import { delimiter, dirname, join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { expect, it, onTestFinished } from 'vitest'
-import { linkPackages, root } from '../support/checkout.ts'
-import { tempFolder } from '../support/files.ts'
-import { freePorts, isListening } from '../support/ports.ts'
-import { freshPool } from '../support/postgres.ts'
-import { until } from '../support/wait.ts'
+import { linkPackages, root } from '#support/checkout'
+import { tempFolder } from '#support/files'
+import { freePorts, isListening } from '#support/ports'
+import { freshPool } from '#support/postgres'
+import { until } from '#support/wait'
 import { python } from './python.ts'
 
 const BLOCK = /(?:(Save|Append) this \w+ `([^`]+)`:\n\n)?^```([^\n]+)\n(.*?)^```$/gms

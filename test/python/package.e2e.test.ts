@@ -1,6 +1,6 @@
 import { readdirSync } from 'node:fs'
 import { expect, it } from 'vitest'
-import { tempFolder } from '../support/files.ts'
+import { tempFolder } from '#support/files'
 import { python, runPython } from './python.ts'
 
 it('passes pytest', async () => {

@@ -6,10 +6,10 @@ import { once } from 'node:events'
 import { type AddressInfo, connect, createServer } from 'node:net'
 import { pipeline } from 'node:stream'
 import { expect, it, onTestFinished } from 'vitest'
+import { freshHoldfast } from '#support/fresh-holdfast'
+import { until } from '#support/wait'
 import { holdfast as cli } from '../../packages/holdfast/test/cli/run.ts'
 import { serve } from '../../packages/holdfast/test/cli/serving.ts'
-import { freshHoldfast } from '../support/fresh-holdfast.ts'
-import { until } from '../support/wait.ts'
 import { startPython } from './python.ts'
 
 interface Order {

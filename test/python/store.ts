@@ -1,6 +1,6 @@
 import pg from 'pg'
-import type { StoreAt } from '../support/store-at.ts'
-import { freshStore, type StoreKind } from '../support/stores.ts'
+import type { StoreAt } from '#support/store-at'
+import { freshStore, type StoreKind } from '#support/stores'
 
 /**
  * Like `freshStore`, but on PostgreSQL the tables are in the schema `holdfast`, where Python expects them.

@@ -12,9 +12,9 @@ import { memoryBroker } from 'holdfast/testing'
 import type { PoolClient } from 'pg'
 import * as v from 'valibot'
 import { expect, it, onTestFinished } from 'vitest'
+import { until } from '#support/wait'
 import { holdfast as command } from '../../packages/holdfast/test/cli/run.ts'
 import { runPython } from '../python/python.ts'
-import { until } from '../support/wait.ts'
 import {
   COLUMNS,
   CUSTOMERS,

@@ -7,7 +7,7 @@ import { CompiledQuery, Kysely, PostgresDialect } from 'kysely'
 import pg from 'pg'
 import * as v from 'valibot'
 import { expect, onTestFinished } from 'vitest'
-import { until } from '../support/wait.ts'
+import { until } from '#support/wait'
 
 export type Tx = pg.PoolClient | Kysely<unknown>
 export type Library = 'pg' | 'kysely'

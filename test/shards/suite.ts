@@ -1,6 +1,6 @@
 /** The tests that plain servers and Citus must both pass. */
 import { expect, it } from 'vitest'
-import { until } from '../support/wait.ts'
+import { until } from '#support/wait'
 import { CUSTOMERS, expectOnce, type Library, placeOrders, query, range, type Shop } from './shop.ts'
 
 export interface Cluster {

@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs'
 import { expect, it, onTestFinished } from 'vitest'
-import { tempFolder } from '../../../../test/support/files.ts'
+import { tempFolder } from '#support/files'
 import { HuntCache } from '../../src/hunt/cache.ts'
 import type { RecordedCall } from '../../src/hunt/model.ts'
 import type { Pair } from '../../src/hunt/predict.ts'

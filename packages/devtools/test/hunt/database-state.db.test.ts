@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { freshPool } from '../../../../test/support/postgres.ts'
+import { freshPool } from '#support/postgres'
 import { readDatabaseState, writeDatabaseState } from '../../src/hunt/database-state.ts'
 import { openControl } from '../../src/race/postgres/pg-control-connection.ts'
 

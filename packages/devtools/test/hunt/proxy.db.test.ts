@@ -1,6 +1,6 @@
 import pg from 'pg'
 import { expect, it, onTestFinished } from 'vitest'
-import { freshDatabase } from '../../../../test/support/postgres.ts'
+import { freshDatabase } from '#support/postgres'
 import { PgProxy } from '../../src/hunt/proxy/proxy.ts'
 
 it('leads a connection to the new clone if the clone is replaced while the connection opens', async () => {

@@ -1,6 +1,6 @@
 /** Tests five well-known races and their repaired versions, each with a different library. */
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { type FreshDatabase, freshDatabase } from '../../../../test/support/postgres.ts'
+import { type FreshDatabase, freshDatabase } from '#support/postgres'
 import { explore, type Race } from '../../src/race/index.ts'
 
 interface Example {

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs'
 import Knex from 'knex'
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest'
-import { type FreshPool, freshPool, inTransaction } from '../../../../test/support/postgres.ts'
+import { type FreshPool, freshPool, inTransaction } from '#support/postgres'
 import { defineRace, explore, type RaceOptions, renderReport } from '../../src/race/index.ts'
 import { recommended } from '../../src/race/report/remedy-result.ts'
 

@@ -1,7 +1,7 @@
 /** Hostile names, errors and return values must not break the search or its report. */
 import LibSql from 'libsql'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { type FreshPool, freshPool } from '../../../../test/support/postgres.ts'
+import { type FreshPool, freshPool } from '#support/postgres'
 import { decodeSchedule, defineRace, explore, raceHtml, renderReport } from '../../src/race/index.ts'
 
 let db: FreshPool

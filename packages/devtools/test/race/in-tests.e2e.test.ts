@@ -4,9 +4,9 @@ import { spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { linkPackages, root } from '../../../../test/support/checkout.ts'
-import { tempFolder } from '../../../../test/support/files.ts'
-import { type FreshPool, freshPool, inTransaction } from '../../../../test/support/postgres.ts'
+import { linkPackages, root } from '#support/checkout'
+import { tempFolder } from '#support/files'
+import { type FreshPool, freshPool, inTransaction } from '#support/postgres'
 import { defineRace, explore, type RaceOptions, raceMatchers, yieldPoint } from '../../src/race/index.ts'
 
 declare module 'vitest' {

@@ -1,7 +1,7 @@
 /** Each published anomaly must be found at exactly those PostgreSQL isolation levels that permit it. */
 import type pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { type FreshPool, freshPool, inTransaction } from '../../../../test/support/postgres.ts'
+import { type FreshPool, freshPool, inTransaction } from '#support/postgres'
 import { defineRace, explore, type RaceDefinition, renderReport } from '../../src/race/index.ts'
 
 let db: FreshPool

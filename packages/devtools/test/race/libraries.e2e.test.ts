@@ -5,7 +5,7 @@ import knexOf, { type Knex } from 'knex'
 import { Kysely, sql as kyselySql, PostgresDialect } from 'kysely'
 import { DataSource } from 'typeorm'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { type FreshPool, freshPool } from '../../../../test/support/postgres.ts'
+import { type FreshPool, freshPool } from '#support/postgres'
 import { defineRace, explore } from '../../src/race/index.ts'
 
 type Withdraw = (amount: number, lock: boolean) => Promise<unknown>

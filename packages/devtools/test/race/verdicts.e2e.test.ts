@@ -3,7 +3,7 @@ import { randomBytes, randomUUID } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
-import { type FreshPool, freshPool } from '../../../../test/support/postgres.ts'
+import { type FreshPool, freshPool } from '#support/postgres'
 import {
   defineRace,
   explore,

@@ -6,11 +6,7 @@ import { lockRows } from 'holdfast/lock'
 import { holdfast } from 'holdfast/pg'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import {
-  type FreshPool,
-  freshPool,
-  inTransaction as inTransactionOn,
-} from '../../../../test/support/postgres.ts'
+import { type FreshPool, freshPool, inTransaction as inTransactionOn } from '#support/postgres'
 import {
   assertSerializable,
   defineRace,

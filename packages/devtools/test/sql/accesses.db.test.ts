@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { type FreshPool, freshPool } from '../../../../test/support/postgres.ts'
+import { type FreshPool, freshPool } from '#support/postgres'
 import { accessesOf } from '../../src/sql/accesses.ts'
 import { readSqlCatalog, type SqlCatalog } from '../../src/sql/catalog.ts'
 import { loadSqlParser } from '../../src/sql/parser.ts'

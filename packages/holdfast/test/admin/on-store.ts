@@ -1,7 +1,7 @@
 /** The public functions for operators, for tests that have a store but no result of `holdfast(db)`. */
 
 import type { IncomingMessage } from 'node:http'
-import { hfOn } from '../../../../test/support/on-store.ts'
+import { hfOn } from '#support/on-store'
 import {
   type AdminOptions,
   createAdmin,

@@ -12,8 +12,8 @@ import { createTwoPhase } from 'holdfast/two-phase'
 import pg from 'pg'
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
-import { freshDatabase } from '../../../../test/support/postgres.ts'
-import { until } from '../../../../test/support/wait.ts'
+import { freshDatabase } from '#support/postgres'
+import { until } from '#support/wait'
 import { deferred } from '../../src/core/time/deferred.ts'
 
 const POOL_SIZE = 4

@@ -16,7 +16,7 @@ import { createMetrics } from 'holdfast/prometheus'
 import { createReplica, defineCollection } from 'holdfast/replica'
 import { createTwoPhase } from 'holdfast/two-phase'
 import { beforeAll, describe, expect, it } from 'vitest'
-import { type FreshHoldfast, freshHoldfast } from '../../../../test/support/fresh-holdfast.ts'
+import { type FreshHoldfast, freshHoldfast } from '#support/fresh-holdfast'
 
 let main: FreshHoldfast
 let other: FreshHoldfast

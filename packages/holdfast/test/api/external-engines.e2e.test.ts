@@ -4,9 +4,9 @@ import { redisLocks } from 'holdfast/redis'
 import { Redis } from 'ioredis'
 import { Connection } from 'rabbitmq-client'
 import { expect, it, onTestFinished, vi } from 'vitest'
-import { freshHoldfast } from '../../../../test/support/fresh-holdfast.ts'
-import { freePorts } from '../../../../test/support/ports.ts'
-import { describeWith, redisServer } from '../../../../test/support/servers.ts'
+import { freshHoldfast } from '#support/fresh-holdfast'
+import { freePorts } from '#support/ports'
+import { describeWith, redisServer } from '#support/servers'
 
 describeWith(await redisServer(), 'locks in Redis', (url) => {
   it('need no database', async () => {

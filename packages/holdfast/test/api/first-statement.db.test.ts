@@ -2,7 +2,7 @@
 import { holdfast } from 'holdfast/pg'
 import pg from 'pg'
 import { afterEach, beforeEach, expect, it, vi } from 'vitest'
-import { freshPool } from '../../../../test/support/postgres.ts'
+import { freshPool } from '#support/postgres'
 
 const INSERT = 'insert into item (id) values ($1)'
 

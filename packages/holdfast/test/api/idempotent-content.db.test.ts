@@ -1,6 +1,6 @@
 import { idempotent } from 'holdfast/http'
 import { beforeAll, expect, it } from 'vitest'
-import { type FreshHoldfast, freshHoldfast } from '../../../../test/support/fresh-holdfast.ts'
+import { type FreshHoldfast, freshHoldfast } from '#support/fresh-holdfast'
 
 let db: FreshHoldfast
 beforeAll(async () => {

@@ -5,8 +5,8 @@ import { createReplica } from 'holdfast/replica'
 import { advance } from 'holdfast/testing'
 import * as v from 'valibot'
 import { describe, expect, it, onTestFinished } from 'vitest'
-import { type FreshHoldfast, freshHoldfast } from '../../../../test/support/fresh-holdfast.ts'
-import { inThisRun, storeKinds } from '../../../../test/support/stores.ts'
+import { type FreshHoldfast, freshHoldfast } from '#support/fresh-holdfast'
+import { inThisRun, storeKinds } from '#support/stores'
 import { aborted } from '../../src/core/time/abort.ts'
 
 const DAY_MS = 86_400_000

@@ -1,7 +1,7 @@
 import pg from 'pg'
 import { describe, expect, it, vi } from 'vitest'
-import { freshHoldfast } from '../../../../test/support/fresh-holdfast.ts'
-import { inThisRun, storeKinds } from '../../../../test/support/stores.ts'
+import { freshHoldfast } from '#support/fresh-holdfast'
+import { inThisRun, storeKinds } from '#support/stores'
 import { createLocks } from '../../src/api/entries/lock.ts'
 
 const WAITERS = 300

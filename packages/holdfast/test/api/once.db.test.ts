@@ -1,9 +1,9 @@
 import { type OwnTransaction, sql } from 'holdfast'
 import { advance } from 'holdfast/testing'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
+import { type FreshHoldfast, freshHoldfast } from '#support/fresh-holdfast'
+import { inThisRun, storeKinds } from '#support/stores'
 import { describeOnceContract, onceIn } from '../../../../test/contracts/once.ts'
-import { type FreshHoldfast, freshHoldfast } from '../../../../test/support/fresh-holdfast.ts'
-import { inThisRun, storeKinds } from '../../../../test/support/stores.ts'
 import { failpoints } from '../../src/api/testing/failpoints.ts'
 
 describe.each(inThisRun(storeKinds))('once on %s', (kind) => {

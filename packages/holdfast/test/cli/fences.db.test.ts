@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
-import { fence } from '../../../../test/support/on-store.ts'
-import { freshStore, inThisRun, storeKinds } from '../../../../test/support/stores.ts'
+import { fence } from '#support/on-store'
+import { freshStore, inThisRun, storeKinds } from '#support/stores'
 import { holdfast } from './run.ts'
 
 it.each(inThisRun(storeKinds))('lists and resets a fencing token that is too high, on %s', async (kind) => {

@@ -1,9 +1,9 @@
 /** Names and payloads are untrusted input, so every command must escape them. */
 
 import { expect, it } from 'vitest'
-import { createOutbox } from '../../../../test/support/message-engines.ts'
-import { fence, locksOn } from '../../../../test/support/on-store.ts'
-import { freshStore } from '../../../../test/support/stores.ts'
+import { createOutbox } from '#support/message-engines'
+import { fence, locksOn } from '#support/on-store'
+import { freshStore } from '#support/stores'
 import type { Command } from '../../src/cli/command.ts'
 import { runCli } from '../../src/cli/run-cli.ts'
 import { putDeadLetter } from '../../src/messaging/dead-letters/insert-dead-letter.ts'

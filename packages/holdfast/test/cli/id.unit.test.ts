@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs'
 import { describe, expect, it } from 'vitest'
-import { tempFolder } from '../../../../test/support/files.ts'
+import { tempFolder } from '#support/files'
 import { holdfast } from './run.ts'
 
 describe('holdfast id', () => {

@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process'
 import { afterAll, expect, it, vi } from 'vitest'
-import { tempFolder } from '../../../../test/support/files.ts'
+import { tempFolder } from '#support/files'
 import { toolCommands } from '../../../devtools/src/cli/index.ts'
 import { TOOL_SUMMARIES } from '../../src/cli/load-tools.ts'
 import { holdfast } from './run.ts'

@@ -1,8 +1,8 @@
 import { createAdmin } from 'holdfast/admin'
 import { expect, it } from 'vitest'
 import { z } from 'zod'
-import { freshHoldfast } from '../../../../test/support/fresh-holdfast.ts'
-import { storeKinds } from '../../../../test/support/stores.ts'
+import { freshHoldfast } from '#support/fresh-holdfast'
+import { storeKinds } from '#support/stores'
 import { holdfast } from './run.ts'
 
 it.each(storeKinds)(

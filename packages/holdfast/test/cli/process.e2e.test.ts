@@ -3,8 +3,8 @@
 import { cpSync, existsSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { linkPackages, root } from '../../../../test/support/checkout.ts'
-import { tempFolder } from '../../../../test/support/files.ts'
+import { linkPackages, root } from '#support/checkout'
+import { tempFolder } from '#support/files'
 import { main, type ProcessOptions, runHoldfast } from './process.ts'
 
 const folder = tempFolder('cli-process')

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { hfOn, startReplication } from '../../../../test/support/on-store.ts'
-import { inThisRun } from '../../../../test/support/stores.ts'
+import { hfOn, startReplication } from '#support/on-store'
+import { inThisRun } from '#support/stores'
 import { createReplica } from '../../src/api/replica.ts'
 import { defineCollection } from '../../src/replication/replica/collection.ts'
 import { stores } from '../messaging/inbox/stores.ts'

@@ -13,7 +13,7 @@ import {
   rabbitmqServer,
   redisServer,
   zookeeperServer,
-} from '../../../../test/support/servers.ts'
+} from '#support/servers'
 import { holdfast } from '../../src/index.ts'
 import { acquireLock, decodeId, nextIds } from '../../src/primitives/thrift/idl.ts'
 import { holdfast as cli } from './run.ts'

@@ -1,9 +1,9 @@
 /** `status` and `doctor` must report all waiting work that no process handles. */
 
 import { describe, expect, it } from 'vitest'
-import { createOutbox, startConsumer, storeQueue } from '../../../../test/support/message-engines.ts'
-import { freshStore, inThisRun, type StoreKind, storeKinds } from '../../../../test/support/stores.ts'
-import { until } from '../../../../test/support/wait.ts'
+import { createOutbox, startConsumer, storeQueue } from '#support/message-engines'
+import { freshStore, inThisRun, type StoreKind, storeKinds } from '#support/stores'
+import { until } from '#support/wait'
 import { deadLetters } from '../messaging/dead-letters/dead-letters.ts'
 import { holdfast } from './run.ts'
 

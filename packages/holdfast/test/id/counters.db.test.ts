@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { hfOn } from '../../../../test/support/on-store.ts'
-import { until } from '../../../../test/support/wait.ts'
+import { hfOn } from '#support/on-store'
+import { until } from '#support/wait'
 import { createIdGenerator } from '../../src/api/ids.ts'
 import type { AnyHoldfast } from '../../src/api/internals.ts'
 import { feistel } from '../../src/id/feistel.ts'

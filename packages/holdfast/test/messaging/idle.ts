@@ -1,5 +1,5 @@
-import type { TestOutbox, TestRelayOptions } from '../../../../test/support/message-engines.ts'
-import { until } from '../../../../test/support/wait.ts'
+import type { TestOutbox, TestRelayOptions } from '#support/message-engines'
+import { until } from '#support/wait'
 import type { Consumer } from '../../src/messaging/inbox/consumer.ts'
 import type { RelayStats } from '../../src/messaging/outbox/relay/stats.ts'
 import { sql } from '../../src/store/sql/sql.ts'

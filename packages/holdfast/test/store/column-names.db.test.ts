@@ -1,7 +1,7 @@
 /** All tables use names and keys that every supported or planned database accepts. */
 
 import { expect, it } from 'vitest'
-import { freshStore } from '../../../../test/support/stores.ts'
+import { freshStore } from '#support/stores'
 import { writeIdempotencyRecord } from '../../src/primitives/idempotency/record.ts'
 import { IDEMPOTENCY_RECORD_KEY_MAX } from '../../src/primitives/idempotency/record-key.ts'
 

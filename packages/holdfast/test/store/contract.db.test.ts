@@ -1,10 +1,10 @@
 import pg from 'pg'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { tempFolder } from '#support/files'
+import { freshPool } from '#support/postgres'
+import { openSqlite, sqliteDrivers } from '#support/sqlite'
+import { postgres, sqlite } from '#support/store-engines'
 import { describeStoreContract } from '../../../../test/contracts/store.ts'
-import { tempFolder } from '../../../../test/support/files.ts'
-import { freshPool } from '../../../../test/support/postgres.ts'
-import { openSqlite, sqliteDrivers } from '../../../../test/support/sqlite.ts'
-import { postgres, sqlite } from '../../../../test/support/store-engines.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
 

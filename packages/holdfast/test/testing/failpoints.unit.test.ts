@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, it } from 'vitest'
-import { spawnProcess } from '../../../../test/support/process-killer.ts'
+import { spawnProcess } from '#support/process-killer'
 import { type ArmOptions, armFailpointsFromEnv, failpoint, failpoints } from '../../src/api/testing/index.ts'
 
 afterEach(() => failpoints.reset())

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { until } from '../../../../test/support/wait.ts'
+import { until } from '#support/wait'
 import {
   type Fault,
   type FaultyBrokerOptions,

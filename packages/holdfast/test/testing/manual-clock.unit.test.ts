@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { manualClock } from '../../../../test/support/manual-clock.ts'
+import { manualClock } from '#support/manual-clock'
 import { seededRandom } from '../../src/api/testing/index.ts'
 
 describe('manualClock', () => {

@@ -4,9 +4,9 @@ import { cpSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import pg from 'pg'
 import { expect, onTestFinished } from 'vitest'
-import { linkPackages, root } from '../../../../../test/support/checkout.ts'
-import { tempFolder } from '../../../../../test/support/files.ts'
-import { freshDatabase } from '../../../../../test/support/postgres.ts'
+import { linkPackages, root } from '#support/checkout'
+import { tempFolder } from '#support/files'
+import { freshDatabase } from '#support/postgres'
 
 export const BANK = `create table account as select 100 as balance; create table poll as select 0 as count`
 

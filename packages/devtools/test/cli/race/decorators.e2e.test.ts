@@ -6,9 +6,9 @@ import { spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { linkPackages, root } from '../../../../../test/support/checkout.ts'
-import { tempFolder } from '../../../../../test/support/files.ts'
-import { type FreshDatabase, freshDatabase } from '../../../../../test/support/postgres.ts'
+import { linkPackages, root } from '#support/checkout'
+import { tempFolder } from '#support/files'
+import { type FreshDatabase, freshDatabase } from '#support/postgres'
 
 const main = join(root, 'packages/holdfast/dist/cli/main.js')
 

@@ -5,9 +5,9 @@
 import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { linkPackages, root } from '../../../../../test/support/checkout.ts'
-import { type TempFolder, tempFolder } from '../../../../../test/support/files.ts'
-import { freshDatabase } from '../../../../../test/support/postgres.ts'
+import { linkPackages, root } from '#support/checkout'
+import { type TempFolder, tempFolder } from '#support/files'
+import { freshDatabase } from '#support/postgres'
 import { runHoldfast } from '../../../../holdfast/test/cli/process.ts'
 
 let folder: TempFolder

@@ -2,8 +2,8 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { afterAll, beforeAll, beforeEach, expect, it } from 'vitest'
-import { type TempFolder, tempFolder } from '../../../../../test/support/files.ts'
-import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
+import { type TempFolder, tempFolder } from '#support/files'
+import { type FreshPool, freshPool } from '#support/postgres'
 import { raceCommand } from '../../../src/cli/race/command.ts'
 import type { RaceReport } from '../../../src/race/index.ts'
 

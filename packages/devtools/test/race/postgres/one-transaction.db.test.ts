@@ -1,6 +1,6 @@
 import type pg from 'pg'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
+import { type FreshPool, freshPool } from '#support/postgres'
 import { inOneTransaction, outerTransactionClient } from '../../../src/race/postgres/one-transaction.ts'
 import { currentTask, Task } from '../../../src/race/scheduler/task.ts'
 

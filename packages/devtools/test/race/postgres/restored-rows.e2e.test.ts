@@ -1,6 +1,6 @@
 /** If a race has no `setup`, the search restores the original rows. */
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
+import { type FreshPool, freshPool } from '#support/postgres'
 import { defineRace, explore } from '../../../src/race/index.ts'
 import { openControl } from '../../../src/race/postgres/pg-control-connection.ts'
 import { PgRowRestorer } from '../../../src/race/postgres/pg-restore-rows.ts'

@@ -2,8 +2,8 @@
 
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { type FreshPool, freshPool, inTransaction } from '../../../../../test/support/postgres.ts'
-import { postgres } from '../../../../../test/support/store-engines.ts'
+import { type FreshPool, freshPool, inTransaction } from '#support/postgres'
+import { postgres } from '#support/store-engines'
 import { sql } from '../../../../holdfast/src/store/sql/sql.ts'
 import {
   defineRace,

@@ -23,7 +23,7 @@ import { MessageChannel } from 'node:worker_threads'
 import { gunzipSync, gzip, gzipSync } from 'node:zlib'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { type FreshPool, freshPool, inTransaction } from '../../../../../test/support/postgres.ts'
+import { type FreshPool, freshPool, inTransaction } from '#support/postgres'
 import { deferred } from '../../../../holdfast/src/core/time/deferred.ts'
 import {
   defineRace,

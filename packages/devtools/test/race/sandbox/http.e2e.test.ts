@@ -9,7 +9,7 @@ import fastify from 'fastify'
 import { Hono } from 'hono'
 import type pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { type FreshPool, freshPool, inTransaction } from '../../../../../test/support/postgres.ts'
+import { type FreshPool, freshPool, inTransaction } from '#support/postgres'
 import { defineRace, explore } from '../../../src/race/index.ts'
 
 let db: FreshPool

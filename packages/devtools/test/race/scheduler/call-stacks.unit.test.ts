@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs'
 import { runInThisContext } from 'node:vm'
 import { expect, it, onTestFinished } from 'vitest'
-import { tempFolder } from '../../../../../test/support/files.ts'
+import { tempFolder } from '#support/files'
 import { callStack, traceCallStacks } from '../../../src/race/scheduler/call-stacks.ts'
 
 it('omits the frames that a wrong source map has placed in the project', async () => {

@@ -1,6 +1,6 @@
 /** If a search finds several differences, it reports the most serious first and fits on one screen. */
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { type FreshPool, freshPool, inTransaction } from '../../../../../test/support/postgres.ts'
+import { type FreshPool, freshPool, inTransaction } from '#support/postgres'
 import { defineRace, explore, renderReport } from '../../../src/race/index.ts'
 
 let db: FreshPool

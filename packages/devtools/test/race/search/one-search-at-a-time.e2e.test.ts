@@ -1,6 +1,6 @@
 /** Tests concurrent searches, in one process and in several processes. */
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
+import { type FreshPool, freshPool } from '#support/postgres'
 import { assertSerializable, defineRace, explore } from '../../../src/race/index.ts'
 import { claimDatabase } from '../../../src/race/postgres/claim-database.ts'
 import { openControl } from '../../../src/race/postgres/pg-control-connection.ts'

@@ -2,7 +2,7 @@
  * A replay must reproduce a schedule, including waits and deadlocks, or name the step at which it diverges.
  */
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { type FreshPool, freshPool, inTransaction } from '../../../../../test/support/postgres.ts'
+import { type FreshPool, freshPool, inTransaction } from '#support/postgres'
 import { defineRace, explore, type RaceDefinition, type RaceOptions } from '../../../src/race/index.ts'
 
 let db: FreshPool

@@ -1,7 +1,7 @@
 /** Skipping equivalent schedules must not change the set of outcomes. */
 import type pg from 'pg'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { type FreshPool, freshPool, inTransaction } from '../../../../../test/support/postgres.ts'
+import { type FreshPool, freshPool, inTransaction } from '#support/postgres'
 import { defineRace, explore, type RaceDatabase, type RaceDefinition } from '../../../src/race/index.ts'
 import { Noise, outcomeOf } from '../../../src/race/oracle/noise.ts'
 import { openPgBackend } from '../../../src/race/postgres/pg-backend.ts'

@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, it } from 'vitest'
-import { freshStore, inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
+import { freshStore, inThisRun, storeKinds } from '#support/stores'
 import { previewRecovery } from '../../../src/admin/api/queries/two-phase.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
 import { acquireLock, readSaga, signalSaga } from '../../../src/primitives/thrift/idl.ts'

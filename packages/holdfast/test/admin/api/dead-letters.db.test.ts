@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { freshStore, inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { freshStore, inThisRun, storeKinds } from '#support/stores'
+import { until } from '#support/wait'
 import { createCleanup } from '../../../src/admin/tables/cleanup.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
 import { holdfast } from '../../cli/run.ts'

@@ -4,8 +4,8 @@ import { idempotent } from 'holdfast/http'
 import { advance } from 'holdfast/testing'
 import * as v from 'valibot'
 import { describe, expect, it, vi } from 'vitest'
-import { type FreshHoldfast, freshHoldfast } from '../../../../../test/support/fresh-holdfast.ts'
-import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
+import { type FreshHoldfast, freshHoldfast } from '#support/fresh-holdfast'
+import { inThisRun, storeKinds } from '#support/stores'
 import { holdfast } from '../../cli/run.ts'
 
 const ANN = { actor: 'ann' }

@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { until } from '../../../../../test/support/wait.ts'
+import { until } from '#support/wait'
 import { main } from '../../cli/process.ts'
 
 /** Runs `holdfast studio` as a process. */

@@ -5,8 +5,8 @@
 
 import { readdirSync } from 'node:fs'
 import { expect, it } from 'vitest'
-import { openSqlite } from '../../../../../test/support/sqlite.ts'
-import { postgres, sqlite } from '../../../../../test/support/store-engines.ts'
+import { openSqlite } from '#support/sqlite'
+import { postgres, sqlite } from '#support/store-engines'
 import { migrations } from '../../../src/admin/tables/index.ts'
 import { printMigrations } from '../../../src/store/migrations/migration-sql.ts'
 import { SCHEMA_VERSION } from '../../../src/store/transaction/schema-check.ts'

@@ -1,6 +1,6 @@
 import { describe, expect, it, vi } from 'vitest'
-import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { inThisRun, storeKinds } from '#support/stores'
+import { until } from '#support/wait'
 import { createAdmin } from '../../../src/api/entries/admin.ts'
 import { advance } from '../../../src/api/entries/testing.ts'
 import { databaseBroker, silentLog } from '../../../src/index.ts'

@@ -1,8 +1,8 @@
 /** Six crashes in a row make a saga stuck, so nothing else may count as one. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, it, onTestFinished } from 'vitest'
-import { storeKinds } from '../../../../../test/support/stores.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { storeKinds } from '#support/stores'
+import { until } from '#support/wait'
 import { setFailpointHook } from '../../../src/core/diagnostics/failpoint.ts'
 import { aborted } from '../../../src/core/time/abort.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'

@@ -11,7 +11,7 @@ import { sql } from 'holdfast'
 import { idempotent, toNodeHandler } from 'holdfast/http'
 import { Hono } from 'hono'
 import { beforeAll, beforeEach, describe, expect, it } from 'vitest'
-import { type FreshHoldfast, freshHoldfast } from '../../../../../test/support/fresh-holdfast.ts'
+import { type FreshHoldfast, freshHoldfast } from '#support/fresh-holdfast'
 import { deferred } from '../../../src/core/time/deferred.ts'
 
 type Route = (request: Request) => Promise<Response>

@@ -3,8 +3,8 @@ import { silentLog } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'
 import { advance } from 'holdfast/testing'
 import { describe, expect, it, vi } from 'vitest'
-import { storeKinds } from '../../../../../test/support/stores.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { storeKinds } from '#support/stores'
+import { until } from '#support/wait'
 import { freshShop, openShop, record } from '../messages/shop.ts'
 
 const [MINUTE, HOUR] = [60_000, 3_600_000]

@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { expect, it, onTestFinished } from 'vitest'
-import { describeWith, natsServer, rabbitmqServer } from '../../../../../test/support/servers.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { describeWith, natsServer, rabbitmqServer } from '#support/servers'
+import { until } from '#support/wait'
 import { openBroker } from '../../messaging/broker/open-broker.ts'
 import { freshShop, Order, openShop, record } from './shop.ts'
 

@@ -2,9 +2,9 @@ import { holdfast } from 'holdfast/pg'
 import { advance } from 'holdfast/testing'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { z } from 'zod'
-import { freshHoldfast } from '../../../../../test/support/fresh-holdfast.ts'
-import { freshPool } from '../../../../../test/support/postgres.ts'
-import { storeKinds } from '../../../../../test/support/stores.ts'
+import { freshHoldfast } from '#support/fresh-holdfast'
+import { freshPool } from '#support/postgres'
+import { storeKinds } from '#support/stores'
 import { failpoints } from '../../../src/api/testing/failpoints.ts'
 
 const definition = { events: { due: z.string() }, key: (id: string) => id }

@@ -1,8 +1,8 @@
 /** Counts statements. A busy machine makes the waits in these tests longer, which only lowers the rates. */
 import { expect, it } from 'vitest'
-import { pgbouncerServer } from '../../../../../test/support/pgbouncer.ts'
-import { describeWith } from '../../../../../test/support/servers.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { pgbouncerServer } from '#support/pgbouncer'
+import { describeWith } from '#support/servers'
+import { until } from '#support/wait'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { freshShop, openShop, record } from './shop.ts'
 import { recordRoundTrips } from './statements.ts'

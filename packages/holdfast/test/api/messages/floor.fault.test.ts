@@ -1,8 +1,8 @@
 /** Reads of the outbox start above a floor. No event may ever stay below it. */
 import pg from 'pg'
 import { describe, expect, it, onTestFinished } from 'vitest'
-import { keepState } from '../../../../../test/support/go-back.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { keepState } from '#support/go-back'
+import { until } from '#support/wait'
 import { memoryBroker } from '../../../src/api/testing/index.ts'
 import { freshShop } from './shop.ts'
 

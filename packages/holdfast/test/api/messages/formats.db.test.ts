@@ -1,9 +1,9 @@
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import * as v from 'valibot'
 import { describe, expect, it, onTestFinished } from 'vitest'
+import { inThisRun, storeKinds } from '#support/stores'
+import { until } from '#support/wait'
 import { readBlocks } from '../../../../../test/docs/blocks.ts'
-import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
-import { until } from '../../../../../test/support/wait.ts'
 import { createAdmin } from '../../../src/api/entries/admin.ts'
 import { advance, memoryBroker } from '../../../src/api/entries/testing.ts'
 import {

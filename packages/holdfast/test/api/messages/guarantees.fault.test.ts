@@ -2,9 +2,9 @@
 
 import pg from 'pg'
 import { describe, expect, it, onTestFinished } from 'vitest'
-import { keepState } from '../../../../../test/support/go-back.ts'
-import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { keepState } from '#support/go-back'
+import { inThisRun, storeKinds } from '#support/stores'
+import { until } from '#support/wait'
 import { memoryBroker } from '../../../src/api/testing/index.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
 import { holdfast as onPg } from '../../../src/integrations/libraries/pg.ts'

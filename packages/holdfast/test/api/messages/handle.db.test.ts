@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
+import { inThisRun, storeKinds } from '#support/stores'
 import { freshShop, Order, record } from './shop.ts'
 
 const placed = { id: 'm1', value: JSON.stringify({ type: 'placed', data: { id: 'a', n: 5 } }) }

@@ -1,6 +1,6 @@
 import * as v from 'valibot'
 import { describe, expect, it } from 'vitest'
-import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
+import { inThisRun, storeKinds } from '#support/stores'
 import { freshShop, openShop, record } from './shop.ts'
 
 const cyclic: { self?: unknown } = {}

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { expect, it } from 'vitest'
-import { freshPool } from '../../../../../test/support/postgres.ts'
+import { freshPool } from '#support/postgres'
 import { migrationSql } from '../../../src/api/entries/admin.ts'
 import { freshShop, openShop, record } from './shop.ts'
 

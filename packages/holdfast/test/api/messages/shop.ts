@@ -1,9 +1,9 @@
 /** A database with a table of effects, and a topic of orders. Uses only the public API. */
 import * as v from 'valibot'
 import { onTestFinished } from 'vitest'
-import { tempFolder } from '../../../../../test/support/files.ts'
-import { freshDatabase } from '../../../../../test/support/postgres.ts'
-import type { StoreKind } from '../../../../../test/support/stores.ts'
+import { tempFolder } from '#support/files'
+import { freshDatabase } from '#support/postgres'
+import type { StoreKind } from '#support/stores'
 import { type HoldfastOptions, holdfast, type OwnTransaction, silentLog, sql } from '../../../src/index.ts'
 
 export const Order = v.object({ id: v.string(), n: v.number() })

@@ -2,7 +2,7 @@ import { type } from 'arktype'
 import * as v from 'valibot'
 import { beforeAll, expect, it } from 'vitest'
 import { z } from 'zod'
-import { type FreshHoldfast, freshHoldfast } from '../../../../../test/support/fresh-holdfast.ts'
+import { type FreshHoldfast, freshHoldfast } from '#support/fresh-holdfast'
 import type { StandardSchemaV1 } from '../../../src/core/validation/standard-schema.ts'
 
 let db: FreshHoldfast

@@ -1,7 +1,7 @@
 import * as v from 'valibot'
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
-import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
+import { inThisRun, storeKinds } from '#support/stores'
 import { advance } from '../../../src/api/entries/testing.ts'
 import { internalsOf } from '../../../src/api/internals.ts'
 import { sql } from '../../../src/index.ts'

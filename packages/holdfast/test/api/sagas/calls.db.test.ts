@@ -1,6 +1,6 @@
 import * as v from 'valibot'
 import { describe, expect, expectTypeOf, it } from 'vitest'
-import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
+import { inThisRun, storeKinds } from '#support/stores'
 import { sagaStep } from '../../../src/api/entries/http.ts'
 import { advance } from '../../../src/api/entries/testing.ts'
 import type { TwoPhaseCoordinator } from '../../../src/api/entries/two-phase.ts'

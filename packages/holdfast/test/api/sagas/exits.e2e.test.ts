@@ -2,8 +2,8 @@
 import { defineSagaReplies, type SagaContext } from 'holdfast'
 import { type ActionRequest, createAdmin, type SagaAction } from 'holdfast/admin'
 import { describe, expect, it } from 'vitest'
-import { storeKinds } from '../../../../../test/support/stores.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { storeKinds } from '#support/stores'
+import { until } from '#support/wait'
 import { freshShop, record } from '../messages/shop.ts'
 
 const ANN = { actor: 'ann' }

@@ -2,9 +2,9 @@
 import { type Holdfast, type HoldfastOptions, holdfast, type OwnTransaction, silentLog } from 'holdfast'
 import pg from 'pg'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
-import { freshHoldfast } from '../../../../../test/support/fresh-holdfast.ts'
-import type { StoreKind } from '../../../../../test/support/stores.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { freshHoldfast } from '#support/fresh-holdfast'
+import type { StoreKind } from '#support/stores'
+import { until } from '#support/wait'
 
 type Hf = Holdfast<OwnTransaction>
 

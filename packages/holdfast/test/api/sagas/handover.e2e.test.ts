@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, it } from 'vitest'
-import { until } from '../../../../../test/support/wait.ts'
+import { until } from '#support/wait'
 import { deferred } from '../../../src/core/time/deferred.ts'
 import { freshShop, openShop } from '../messages/shop.ts'
 

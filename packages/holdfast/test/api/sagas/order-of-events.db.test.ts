@@ -2,8 +2,8 @@
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, it } from 'vitest'
-import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { inThisRun, storeKinds } from '#support/stores'
+import { until } from '#support/wait'
 import { checkUpgrade, createAdmin } from '../../../src/api/entries/admin.ts'
 import { advance } from '../../../src/api/entries/testing.ts'
 import type { SagaContext } from '../../../src/index.ts'

@@ -1,7 +1,7 @@
 /** A saga reports that it was compensated only if its effects were reversed. */
 
 import { describe, expect, it } from 'vitest'
-import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
+import { inThisRun, storeKinds } from '#support/stores'
 import { createAdmin } from '../../../src/api/entries/admin.ts'
 import { sagaStep } from '../../../src/api/entries/http.ts'
 import { advance } from '../../../src/api/entries/testing.ts'

@@ -5,7 +5,7 @@ import { createAdmin } from 'holdfast/admin'
 import { sagaStep } from 'holdfast/http'
 import { advance } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
-import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
+import { inThisRun, storeKinds } from '#support/stores'
 import { holdfast } from '../../cli/run.ts'
 import { freshShop, record } from '../messages/shop.ts'
 

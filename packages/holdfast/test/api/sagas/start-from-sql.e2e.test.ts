@@ -3,8 +3,8 @@ import { holdfast } from 'holdfast'
 import pg from 'pg'
 import { expect, it, onTestFinished } from 'vitest'
 import { z } from 'zod'
-import { freshHoldfast } from '../../../../../test/support/fresh-holdfast.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { freshHoldfast } from '#support/fresh-holdfast'
+import { until } from '#support/wait'
 import { holdfast as cli } from '../../cli/run.ts'
 
 async function open() {

@@ -2,10 +2,10 @@ import { randomUUID } from 'node:crypto'
 import { Etcd3 } from 'etcd3'
 import { etcdLocks } from 'holdfast/etcd'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { locksOn } from '#support/on-store'
+import { describeWith, etcdServer } from '#support/servers'
+import { until } from '#support/wait'
 import { describeLockContract } from '../../../../../test/contracts/lock.ts'
-import { locksOn } from '../../../../../test/support/on-store.ts'
-import { describeWith, etcdServer } from '../../../../../test/support/servers.ts'
-import { until } from '../../../../../test/support/wait.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
 

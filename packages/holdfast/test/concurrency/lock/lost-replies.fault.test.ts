@@ -12,18 +12,12 @@ import { Redis } from 'ioredis'
 import zookeeper from 'node-zookeeper-client'
 import pg from 'pg'
 import { afterEach, describe, expect, it } from 'vitest'
-import { locksOn } from '../../../../../test/support/on-store.ts'
-import { freshPool } from '../../../../../test/support/postgres.ts'
-import {
-  describeWith,
-  etcdServer,
-  redisServer,
-  type Server,
-  zookeeperServer,
-} from '../../../../../test/support/servers.ts'
-import { postgres } from '../../../../../test/support/store-engines.ts'
-import { type TcpProxy, tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { locksOn } from '#support/on-store'
+import { freshPool } from '#support/postgres'
+import { describeWith, etcdServer, redisServer, type Server, zookeeperServer } from '#support/servers'
+import { postgres } from '#support/store-engines'
+import { type TcpProxy, tcpProxy } from '#support/tcp-proxy'
+import { until } from '#support/wait'
 import { migrations } from '../../../src/admin/tables/index.ts'
 import type { LockEngine } from '../../../src/concurrency/lock/engine.ts'
 import type { Locks } from '../../../src/concurrency/lock/locks.ts'

@@ -7,8 +7,8 @@ import { zookeeperLocks } from 'holdfast/zookeeper'
 import { Cluster, Redis, type RedisOptions } from 'ioredis'
 import zookeeper from 'node-zookeeper-client'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
-import { campaign, locksOn } from '../../../../../test/support/on-store.ts'
-import { freePorts } from '../../../../../test/support/ports.ts'
+import { campaign, locksOn } from '#support/on-store'
+import { freePorts } from '#support/ports'
 import {
   describeWith,
   findBinary,
@@ -16,10 +16,10 @@ import {
   ownEtcd,
   ownRedis,
   zookeeperServer,
-} from '../../../../../test/support/servers.ts'
-import { openStoreAt } from '../../../../../test/support/store-at.ts'
-import { freshStore } from '../../../../../test/support/stores.ts'
-import { until } from '../../../../../test/support/wait.ts'
+} from '#support/servers'
+import { openStoreAt } from '#support/store-at'
+import { freshStore } from '#support/stores'
+import { until } from '#support/wait'
 import type { LockEngine } from '../../../src/concurrency/lock/engine.ts'
 import { storeLocks } from '../../../src/concurrency/lock/store/store-engine.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'

@@ -7,9 +7,9 @@
 import { redisLocks } from 'holdfast/redis'
 import { Redis } from 'ioredis'
 import { expect, it } from 'vitest'
-import { fence, locksOn } from '../../../../../test/support/on-store.ts'
-import { describeWith, findBinary, ownRedis, type Server } from '../../../../../test/support/servers.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { fence, locksOn } from '#support/on-store'
+import { describeWith, findBinary, ownRedis, type Server } from '#support/servers'
+import { until } from '#support/wait'
 import { stores } from '../../messaging/inbox/stores.ts'
 
 /** The test kills Redis, so it must start its own servers. */

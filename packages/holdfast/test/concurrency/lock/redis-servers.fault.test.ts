@@ -10,9 +10,9 @@ import { createLocks, defineLeader, type Term } from 'holdfast/lock'
 import { redisLocks } from 'holdfast/redis'
 import { Redis } from 'ioredis'
 import { expect, it, onTestFinished, vi } from 'vitest'
-import { freshHoldfast } from '../../../../../test/support/fresh-holdfast.ts'
-import { describeWith, findBinary, type OwnServer, ownRedis } from '../../../../../test/support/servers.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { freshHoldfast } from '#support/fresh-holdfast'
+import { describeWith, findBinary, type OwnServer, ownRedis } from '#support/servers'
+import { until } from '#support/wait'
 
 const installed = findBinary('redis-server') ? { url: '' } : { missing: 'redis-server is not installed' }
 

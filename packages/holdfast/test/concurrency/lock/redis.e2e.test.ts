@@ -2,10 +2,10 @@ import { randomUUID } from 'node:crypto'
 import { redisLocks } from 'holdfast/redis'
 import { Redis } from 'ioredis'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
+import { locksOn } from '#support/on-store'
+import { describeWith, redisServer } from '#support/servers'
+import { until } from '#support/wait'
 import { describeLockContract } from '../../../../../test/contracts/lock.ts'
-import { locksOn } from '../../../../../test/support/on-store.ts'
-import { describeWith, redisServer } from '../../../../../test/support/servers.ts'
-import { until } from '../../../../../test/support/wait.ts'
 import type { Locks } from '../../../src/concurrency/lock/locks.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }

@@ -6,14 +6,9 @@ import { zookeeperLocks } from 'holdfast/zookeeper'
 import { Redis } from 'ioredis'
 import zookeeper from 'node-zookeeper-client'
 import { describe, expect, it, onTestFinished } from 'vitest'
-import { locksOn } from '../../../../../test/support/on-store.ts'
-import {
-  describeWith,
-  etcdServer,
-  redisServer,
-  zookeeperServer,
-} from '../../../../../test/support/servers.ts'
-import { freshStore } from '../../../../../test/support/stores.ts'
+import { locksOn } from '#support/on-store'
+import { describeWith, etcdServer, redisServer, zookeeperServer } from '#support/servers'
+import { freshStore } from '#support/stores'
 import type { LockEngine } from '../../../src/concurrency/lock/engine.ts'
 import { storeLocks } from '../../../src/concurrency/lock/store/store-engine.ts'
 import { request } from './stored-lock.ts'

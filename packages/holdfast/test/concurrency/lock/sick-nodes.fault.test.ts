@@ -10,8 +10,8 @@ import { createLocks, type Locks } from 'holdfast/lock'
 import { zookeeperLocks } from 'holdfast/zookeeper'
 import zookeeper from 'node-zookeeper-client'
 import { describe, expect, it } from 'vitest'
-import type { ClusterKind, ClusterNode } from '../../../../../test/support/cluster/cluster-node.ts'
-import { describeWithCluster } from '../../../../../test/support/cluster/clusters.ts'
+import type { ClusterKind, ClusterNode } from '#support/cluster/cluster-node'
+import { describeWithCluster } from '#support/cluster/clusters'
 
 const TTL_MS = 10_000
 const CLIENTS = 12

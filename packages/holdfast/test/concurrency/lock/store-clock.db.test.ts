@@ -1,7 +1,7 @@
 /** If the store's clock is set back, a lock must not expire before its holder's deadline. */
 
 import { describe, expect, it } from 'vitest'
-import { inThisRun } from '../../../../../test/support/stores.ts'
+import { inThisRun } from '#support/stores'
 import { storeLocks } from '../../../src/concurrency/lock/store/store-engine.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import { stores } from '../../messaging/inbox/stores.ts'

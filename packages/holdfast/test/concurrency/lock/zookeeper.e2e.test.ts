@@ -3,10 +3,10 @@ import { promisify } from 'node:util'
 import { zookeeperLocks } from 'holdfast/zookeeper'
 import zookeeper from 'node-zookeeper-client'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { locksOn } from '#support/on-store'
+import { describeWith, zookeeperServer } from '#support/servers'
+import { until } from '#support/wait'
 import { describeLockContract } from '../../../../../test/contracts/lock.ts'
-import { locksOn } from '../../../../../test/support/on-store.ts'
-import { describeWith, zookeeperServer } from '../../../../../test/support/servers.ts'
-import { until } from '../../../../../test/support/wait.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
 /** The session timeout. It must exceed the test server's minimum, which is twice its `tickTime`. */

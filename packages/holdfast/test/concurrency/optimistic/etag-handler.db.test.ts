@@ -1,7 +1,7 @@
 import type { AddressInfo } from 'node:net'
 import { type Holdfast, holdfast, type OwnTransaction } from 'holdfast'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
-import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
+import { type FreshPool, freshPool } from '#support/postgres'
 import { dishServer, SCHEMA } from './etag-handler.ts'
 
 let database: FreshPool

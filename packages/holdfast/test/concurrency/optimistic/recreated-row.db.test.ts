@@ -3,8 +3,8 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { readVersioned, updateVersioned } from 'holdfast/lock'
 import { expect, it } from 'vitest'
-import { root } from '../../../../../test/support/checkout.ts'
-import { freshHoldfast } from '../../../../../test/support/fresh-holdfast.ts'
+import { root } from '#support/checkout'
+import { freshHoldfast } from '#support/fresh-holdfast'
 
 const guide = readFileSync(join(root, 'docs/how-to/versioned-updates.md'), 'utf8')
 

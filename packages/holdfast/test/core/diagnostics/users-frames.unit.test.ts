@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process'
 import { mkdirSync, realpathSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, describe, expect, it } from 'vitest'
-import { tempFolder } from '../../../../../test/support/files.ts'
+import { tempFolder } from '#support/files'
 import { usersFrames } from '../../../src/core/diagnostics/users-frames.ts'
 
 const folder = tempFolder('users-frames')

@@ -1,6 +1,6 @@
 import { afterEach, expect, it, vi } from 'vitest'
-import { timersOf } from '../../../../../test/support/timers.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { timersOf } from '#support/timers'
+import { until } from '#support/wait'
 import { systemClock } from '../../../src/core/time/clock.ts'
 import { after, within } from '../../../src/core/time/timer.ts'
 

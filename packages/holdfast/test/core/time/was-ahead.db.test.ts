@@ -4,11 +4,11 @@
  */
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
-import { createOutbox, storeQueue } from '../../../../../test/support/message-engines.ts'
-import { startReplication } from '../../../../../test/support/on-store.ts'
-import type { StoreAt } from '../../../../../test/support/store-at.ts'
-import { freshStore, inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { createOutbox, storeQueue } from '#support/message-engines'
+import { startReplication } from '#support/on-store'
+import type { StoreAt } from '#support/store-at'
+import { freshStore, inThisRun, storeKinds } from '#support/stores'
+import { until } from '#support/wait'
 import { STORED_TIMES } from '../../../src/cli/doctor/future-rows.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { directBroker } from '../../../src/messaging/broker/direct/direct-broker.ts'

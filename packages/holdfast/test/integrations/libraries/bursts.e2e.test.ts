@@ -2,7 +2,7 @@
 import { idempotent, sagaStep } from 'holdfast/http'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { z } from 'zod'
-import { until } from '../../../../../test/support/wait.ts'
+import { until } from '#support/wait'
 import type { Foreign } from '../../../src/store/orm/watch.ts'
 import { stepHeaders } from '../../../src/workflows/participant/http/wire.ts'
 import { loader, poolOf } from './libraries.ts'

@@ -5,7 +5,7 @@ import { createTwoPhase } from 'holdfast/two-phase'
 import pg from 'pg'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { z } from 'zod'
-import { tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
+import { tcpProxy } from '#support/tcp-proxy'
 import type { Foreign } from '../../../src/store/orm/watch.ts'
 import { type Connected, connect, createTables, freshPlace, hasServer, setups } from './setups.ts'
 

@@ -6,8 +6,8 @@ import { fileURLToPath } from 'node:url'
 import { holdfast } from 'holdfast'
 import { migrationSql } from 'holdfast/admin'
 import { beforeAll, expect, it, onTestFinished } from 'vitest'
-import { tempFolder } from '../../../../../test/support/files.ts'
-import { freshDatabase } from '../../../../../test/support/postgres.ts'
+import { tempFolder } from '#support/files'
+import { freshDatabase } from '#support/postgres'
 import { ENV, installPackages } from './install.ts'
 
 beforeAll(() => void installPackages('migrators'))

@@ -1,7 +1,7 @@
 /** The codec must accept whatever a step can get from its library, and must not store the connection. */
 import { createRequire } from 'node:module'
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest'
-import { freshDatabase } from '../../../../../test/support/postgres.ts'
+import { freshDatabase } from '#support/postgres'
 import { decodeResult, encodeResult } from '../../../src/core/validation/codec.ts'
 import type { Foreign } from '../../../src/store/orm/watch.ts'
 

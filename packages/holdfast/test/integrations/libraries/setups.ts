@@ -4,8 +4,8 @@
  */
 import { type Holdfast, silentLog } from 'holdfast'
 import type { AdapterOptions } from 'holdfast/adapter'
-import { tempFolder } from '../../../../../test/support/files.ts'
-import { freshDatabase } from '../../../../../test/support/postgres.ts'
+import { tempFolder } from '#support/files'
+import { freshDatabase } from '#support/postgres'
 import { internalsOf } from '../../../src/api/internals.ts'
 import type { Foreign } from '../../../src/store/orm/watch.ts'
 import { type Driver, type Library, libraries, loader, poolOf } from './libraries.ts'

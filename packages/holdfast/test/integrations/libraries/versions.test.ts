@@ -6,7 +6,7 @@ import { holdfast as onDrizzle } from 'holdfast/drizzle'
 import { holdfast as onKnex } from 'holdfast/knex'
 import { holdfast as onPostgresJs } from 'holdfast/postgres-js'
 import { expect, it } from 'vitest'
-import { freshDatabase } from '../../../../../test/support/postgres.ts'
+import { freshDatabase } from '#support/postgres'
 import { loader } from './libraries.ts'
 
 it('infers the type of tx for the libraries that are not in devDependencies', () => {

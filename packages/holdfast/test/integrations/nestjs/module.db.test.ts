@@ -16,7 +16,7 @@ import { Kysely, PostgresDialect, type Transaction } from 'kysely'
 import type pg from 'pg'
 import { expect, it, onTestFinished } from 'vitest'
 import { z } from 'zod'
-import { freshPool } from '../../../../../test/support/postgres.ts'
+import { freshPool } from '#support/postgres'
 import { internalsOf } from '../../../src/api/internals.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
 

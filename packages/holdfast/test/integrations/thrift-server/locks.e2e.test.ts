@@ -5,15 +5,10 @@ import { zookeeperLocks } from 'holdfast/zookeeper'
 import { Redis } from 'ioredis'
 import zookeeper from 'node-zookeeper-client'
 import { describe, expect, it, onTestFinished } from 'vitest'
-import { locksOn } from '../../../../../test/support/on-store.ts'
-import {
-  describeWith,
-  etcdServer,
-  redisServer,
-  zookeeperServer,
-} from '../../../../../test/support/servers.ts'
-import { freshStore, type StoreKind, storeKinds } from '../../../../../test/support/stores.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { locksOn } from '#support/on-store'
+import { describeWith, etcdServer, redisServer, zookeeperServer } from '#support/servers'
+import { freshStore, type StoreKind, storeKinds } from '#support/stores'
+import { until } from '#support/wait'
 import { migrations } from '../../../src/admin/tables/index.ts'
 import type { LockEngine } from '../../../src/concurrency/lock/engine.ts'
 import { storeLocks } from '../../../src/concurrency/lock/store/store-engine.ts'

@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import { connect } from 'node:net'
-import { hfOn } from '../../../../../test/support/on-store.ts'
+import { hfOn } from '#support/on-store'
 import { WORK, type WorkDefinition } from '../../../src/api/internals.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import type { ServeThriftOptions } from '../../../src/integrations/thrift-server/options.ts'

@@ -1,5 +1,5 @@
+import { startFixture } from '#support/process'
 import type { BrokerSetup } from '../../../../../test/contracts/broker.ts'
-import { startFixture } from '../../../../../test/support/process.ts'
 
 /** Returns a function that starts a subscriber process and kills it when it has received `count` messages. */
 export function subscriberCrasher(url: string): NonNullable<BrokerSetup['crashSubscriber']> {

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { manualClock } from '../../../../../test/support/manual-clock.ts'
+import { manualClock } from '#support/manual-clock'
 import type { Message } from '../../../src/messaging/broker/broker.ts'
 import { directBroker } from '../../../src/messaging/broker/direct/direct-broker.ts'
 

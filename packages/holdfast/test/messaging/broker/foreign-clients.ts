@@ -5,9 +5,9 @@ import { jetstream, jetstreamManager } from '@nats-io/jetstream'
 import { connect as connectNats } from '@nats-io/transport-node'
 import { connect as connectAmqp } from 'amqplib'
 import { Kafka, logLevel, Partitioners } from 'kafkajs'
+import { until } from '#support/wait'
 import type { ForeignClient, ReceivedRecord } from '../../../../../test/contracts/broker/fixture.ts'
 import { range } from '../../../../../test/contracts/broker/messages.ts'
-import { until } from '../../../../../test/support/wait.ts'
 import { foreignQueues } from './open-broker.ts'
 
 export function openForeignClient(url: string): Promise<ForeignClient> {

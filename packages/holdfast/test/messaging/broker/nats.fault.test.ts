@@ -1,5 +1,5 @@
+import { describeWith, natsServer, ownNats } from '#support/servers'
 import { describeBrokerContract } from '../../../../../test/contracts/broker.ts'
-import { describeWith, natsServer, ownNats } from '../../../../../test/support/servers.ts'
 import { setUpOn } from './set-up.ts'
 import { describeSharedBroker } from './shared-broker.ts'
 

@@ -1,6 +1,6 @@
 /** Opens the broker named by a URL, for the tests and for the processes that they start. */
 
-import { storeQueue } from '../../../../../test/support/message-engines.ts'
+import { storeQueue } from '#support/message-engines'
 import type { Log } from '../../../src/core/diagnostics/log.ts'
 import type { Broker } from '../../../src/messaging/broker/broker.ts'
 import { openStore } from './store-queue-stores.ts'

@@ -1,4 +1,4 @@
-import { until } from '../../../../../test/support/wait.ts'
+import { until } from '#support/wait'
 import type { Broker, Message } from '../../../src/messaging/broker/broker.ts'
 
 /** Publishes the messages and retries, like a relay, until all are stored. */

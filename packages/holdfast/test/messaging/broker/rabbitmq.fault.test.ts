@@ -1,6 +1,6 @@
 import { vi } from 'vitest'
+import { describeWith, ownRabbitmq, rabbitmqServer } from '#support/servers'
 import { describeBrokerContract } from '../../../../../test/contracts/broker.ts'
-import { describeWith, ownRabbitmq, rabbitmqServer } from '../../../../../test/support/servers.ts'
 import { setUpOn } from './set-up.ts'
 import { describeSharedBroker } from './shared-broker.ts'
 

@@ -1,10 +1,10 @@
 /** Tests the public API on a broker that other programs share. Each broker's test file runs these on its server. */
 import * as v from 'valibot'
 import { expect, it, onTestFinished } from 'vitest'
+import { startFixture } from '#support/process'
+import { until } from '#support/wait'
 import { foreignTopic } from '../../../../../test/contracts/broker/foreign.ts'
 import { range } from '../../../../../test/contracts/broker/messages.ts'
-import { startFixture } from '../../../../../test/support/process.ts'
-import { until } from '../../../../../test/support/wait.ts'
 import { freshShop, record } from '../../api/messages/shop.ts'
 import { openForeignClient } from './foreign-clients.ts'
 import { openBroker } from './open-broker.ts'

@@ -1,5 +1,5 @@
-import { tempFolder } from '../../../../../test/support/files.ts'
-import { freshDatabase } from '../../../../../test/support/postgres.ts'
+import { tempFolder } from '#support/files'
+import { freshDatabase } from '#support/postgres'
 
 /** Each function creates an empty database for one test. */
 export const queueDatabases = {

@@ -1,9 +1,9 @@
 /** The queue's store is restored to an earlier state while publishers and consumers keep running. */
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { keepState } from '../../../../../test/support/go-back.ts'
-import { storeQueue } from '../../../../../test/support/message-engines.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { keepState } from '#support/go-back'
+import { storeQueue } from '#support/message-engines'
+import { until } from '#support/wait'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import type { Delivery, Message } from '../../../src/messaging/broker/broker.ts'
 import type { StoreQueueOptions } from '../../../src/messaging/queue/store-queue.ts'

@@ -1,7 +1,7 @@
 import pg from 'pg'
 import { afterAll } from 'vitest'
+import { startPostgres } from '#support/postgres-server'
 import { describeBrokerContract } from '../../../../../test/contracts/broker.ts'
-import { startPostgres } from '../../../../../test/support/postgres-server.ts'
 import { setUpOn } from './set-up.ts'
 import { migrateQueue } from './store-queue-stores.ts'
 

@@ -1,5 +1,5 @@
+import { tempFolder } from '#support/files'
 import { describeBrokerContract } from '../../../../../test/contracts/broker.ts'
-import { tempFolder } from '../../../../../test/support/files.ts'
 import { setUpOn } from './set-up.ts'
 import { migrateQueue } from './store-queue-stores.ts'
 

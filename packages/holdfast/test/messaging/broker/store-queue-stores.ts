@@ -1,7 +1,7 @@
 /** Opens and migrates the queue's store, given its URL. */
 import pg from 'pg'
-import { openSqlite } from '../../../../../test/support/sqlite.ts'
-import { postgres, sqlite } from '../../../../../test/support/store-engines.ts'
+import { openSqlite } from '#support/sqlite'
+import { postgres, sqlite } from '#support/store-engines'
 import { migrations } from '../../../src/admin/tables/index.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import type { Store } from '../../../src/store/store.ts'

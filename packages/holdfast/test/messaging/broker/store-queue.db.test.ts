@@ -1,8 +1,8 @@
 /** Tests behavior that is specific to the store queue. The contract suite covers the common behavior. */
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { storeQueue } from '../../../../../test/support/message-engines.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { storeQueue } from '#support/message-engines'
+import { until } from '#support/wait'
 import { migrations } from '../../../src/admin/tables/index.ts'
 import type { Delivery, Message } from '../../../src/messaging/broker/broker.ts'
 import { partitionOf } from '../../../src/messaging/broker/partition.ts'

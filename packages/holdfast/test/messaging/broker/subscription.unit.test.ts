@@ -1,7 +1,7 @@
 /** Tests the lifecycle of a subscription with a fake server consumer. */
 import { describe, expect, it } from 'vitest'
-import { manualClock } from '../../../../../test/support/manual-clock.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { manualClock } from '#support/manual-clock'
+import { until } from '#support/wait'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import type { Delivery, Message } from '../../../src/messaging/broker/broker.ts'
 import { BrokerConnection } from '../../../src/messaging/broker/connection.ts'

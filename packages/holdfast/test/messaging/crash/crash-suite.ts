@@ -2,10 +2,10 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { failpointNames, seededRandom } from 'holdfast/internal/testing'
 import pg from 'pg'
 import { describe, expect, it } from 'vitest'
-import { tempFolder } from '../../../../../test/support/files.ts'
-import { freshDatabase } from '../../../../../test/support/postgres.ts'
-import { type Exit, startFixture } from '../../../../../test/support/process.ts'
-import { openSqlite } from '../../../../../test/support/sqlite.ts'
+import { tempFolder } from '#support/files'
+import { freshDatabase } from '#support/postgres'
+import { type Exit, startFixture } from '#support/process'
+import { openSqlite } from '#support/sqlite'
 import {
   type Database,
   databasesOf,

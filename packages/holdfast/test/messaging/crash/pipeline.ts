@@ -20,7 +20,7 @@ import {
 import { createAdmin } from 'holdfast/admin'
 import { armFailpointsFromEnv, failpoint, failpoints } from 'holdfast/internal/testing'
 import * as v from 'valibot'
-import { until } from '../../../../../test/support/wait.ts'
+import { until } from '#support/wait'
 import {
   type Database,
   ORDERS_PER_ROUND,

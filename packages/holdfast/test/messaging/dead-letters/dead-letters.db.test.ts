@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { createOutbox } from '../../../../../test/support/message-engines.ts'
-import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
+import { createOutbox } from '#support/message-engines'
+import { inThisRun, storeKinds } from '#support/stores'
 import { directBroker } from '../../../src/messaging/broker/direct/direct-broker.ts'
 import { putDeadLetter } from '../../../src/messaging/dead-letters/insert-dead-letter.ts'
 import { sql } from '../../../src/store/sql/sql.ts'

@@ -2,15 +2,11 @@
 
 import { randomUUID } from 'node:crypto'
 import { describe, expect, it, onTestFinished } from 'vitest'
-import { keepState } from '../../../../../test/support/go-back.ts'
-import {
-  startConsumer,
-  storeQueue,
-  type TestConsumerOptions,
-} from '../../../../../test/support/message-engines.ts'
-import { describeWith, natsServer, rabbitmqServer } from '../../../../../test/support/servers.ts'
-import { freshStore } from '../../../../../test/support/stores.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { keepState } from '#support/go-back'
+import { startConsumer, storeQueue, type TestConsumerOptions } from '#support/message-engines'
+import { describeWith, natsServer, rabbitmqServer } from '#support/servers'
+import { freshStore } from '#support/stores'
+import { until } from '#support/wait'
 import { readStatus } from '../../../src/admin/api/queries/status.ts'
 import { memoryBroker, seededRandom, testMessage } from '../../../src/api/testing/index.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'

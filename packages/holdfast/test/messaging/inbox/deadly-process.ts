@@ -3,9 +3,9 @@
  * the queue is empty.
  */
 
-import { startConsumer, storeQueue } from '../../../../../test/support/message-engines.ts'
-import { openStoreAt } from '../../../../../test/support/store-at.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { startConsumer, storeQueue } from '#support/message-engines'
+import { openStoreAt } from '#support/store-at'
+import { until } from '#support/wait'
 import { sql } from '../../../src/store/sql/sql.ts'
 
 const { kind, at } = JSON.parse(process.argv[2] as string) as { kind: 'sqlite' | 'postgres'; at: string }

@@ -3,8 +3,8 @@
  * handlers fail.
  */
 
-import { startConsumer, storeQueue } from '../../../../../test/support/message-engines.ts'
-import { openStoreAt } from '../../../../../test/support/store-at.ts'
+import { startConsumer, storeQueue } from '#support/message-engines'
+import { openStoreAt } from '#support/store-at'
 import { armFailpointsFromEnv } from '../../../src/api/testing/index.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { sql } from '../../../src/store/sql/sql.ts'

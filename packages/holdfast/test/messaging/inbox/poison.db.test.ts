@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { startConsumer } from '../../../../../test/support/message-engines.ts'
-import { inThisRun } from '../../../../../test/support/stores.ts'
+import { startConsumer } from '#support/message-engines'
+import { inThisRun } from '#support/stores'
 import { memoryBroker, testMessage } from '../../../src/api/testing/index.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'

@@ -1,5 +1,5 @@
-import type { StoreAt } from '../../../../../test/support/store-at.ts'
-import { freshStore, type StoreKind, storeKinds } from '../../../../../test/support/stores.ts'
+import type { StoreAt } from '#support/store-at'
+import { freshStore, type StoreKind, storeKinds } from '#support/stores'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
 

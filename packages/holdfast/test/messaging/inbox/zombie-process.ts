@@ -1,8 +1,8 @@
 /** A consumer that suspends itself with SIGSTOP at a given failpoint. It prints its log as lines of JSON. */
 
-import { startConsumer, storeQueue } from '../../../../../test/support/message-engines.ts'
-import { openSqlite } from '../../../../../test/support/sqlite.ts'
-import { openStoreAt } from '../../../../../test/support/store-at.ts'
+import { startConsumer, storeQueue } from '#support/message-engines'
+import { openSqlite } from '#support/sqlite'
+import { openStoreAt } from '#support/store-at'
 import { failpoints } from '../../../src/api/testing/index.ts'
 import type { Log } from '../../../src/core/diagnostics/log.ts'
 import { sql } from '../../../src/store/sql/sql.ts'

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
-import { storeQueue } from '../../../../../test/support/message-engines.ts'
-import { startFixture } from '../../../../../test/support/process.ts'
-import { isStopped } from '../../../../../test/support/process-killer.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { storeQueue } from '#support/message-engines'
+import { startFixture } from '#support/process'
+import { isStopped } from '#support/process-killer'
+import { until } from '#support/wait'
 import { testMessage } from '../../../src/api/testing/index.ts'
 import { applied, stores } from './stores.ts'
 

@@ -1,8 +1,8 @@
 /** The limits of a relay's memory. */
 
 import { describe, expect, it } from 'vitest'
-import { createOutbox } from '../../../../../test/support/message-engines.ts'
-import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
+import { createOutbox } from '#support/message-engines'
+import { inThisRun, storeKinds } from '#support/stores'
 import { directBroker } from '../../../src/messaging/broker/direct/direct-broker.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { relayAll } from '../idle.ts'

@@ -4,11 +4,11 @@
  */
 
 import { describe, expect, it } from 'vitest'
-import { keepState } from '../../../../../test/support/go-back.ts'
-import { createOutbox, startConsumer, storeQueue } from '../../../../../test/support/message-engines.ts'
-import { openStoreAt } from '../../../../../test/support/store-at.ts'
-import { storeKinds } from '../../../../../test/support/stores.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { keepState } from '#support/go-back'
+import { createOutbox, startConsumer, storeQueue } from '#support/message-engines'
+import { openStoreAt } from '#support/store-at'
+import { storeKinds } from '#support/stores'
+import { until } from '#support/wait'
 import { migrations } from '../../../src/admin/tables/index.ts'
 import { testMessage } from '../../../src/api/testing/index.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'

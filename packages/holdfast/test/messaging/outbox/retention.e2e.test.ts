@@ -2,7 +2,7 @@
 
 import pg from 'pg'
 import { describe, expect, it } from 'vitest'
-import { createOutbox } from '../../../../../test/support/message-engines.ts'
+import { createOutbox } from '#support/message-engines'
 import { directBroker } from '../../../src/messaging/broker/direct/direct-broker.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'

@@ -1,6 +1,6 @@
 import { afterAll, afterEach, beforeAll, beforeEach } from 'vitest'
-import type { StoreAt } from '../../../../../test/support/store-at.ts'
-import { freshStore, type StoreKind } from '../../../../../test/support/stores.ts'
+import type { StoreAt } from '#support/store-at'
+import { freshStore, type StoreKind } from '#support/stores'
 import { partitionOf } from '../../../src/messaging/broker/partition.ts'
 import { OUTBOX_PARTITIONS } from '../../../src/messaging/outbox/tables.ts'
 import { sql } from '../../../src/store/sql/sql.ts'

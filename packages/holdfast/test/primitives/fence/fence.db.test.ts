@@ -2,8 +2,8 @@
 
 import express from 'express'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { fence, locksOn } from '../../../../../test/support/on-store.ts'
-import { inThisRun } from '../../../../../test/support/stores.ts'
+import { fence, locksOn } from '#support/on-store'
+import { inThisRun } from '#support/stores'
 import type { ExclusiveLock } from '../../../src/concurrency/lock/held-lock.ts'
 import type { Locks } from '../../../src/concurrency/lock/locks.ts'
 import { isHoldfastError } from '../../../src/core/errors/errors.ts'

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
-import { postgres } from '../../../../../test/support/store-engines.ts'
+import { type FreshPool, freshPool } from '#support/postgres'
+import { postgres } from '#support/store-engines'
 import { migrations } from '../../../src/admin/tables/index.ts'
 import { acquireAll, acquireLease } from '../../../src/primitives/lease/acquire.ts'
 import { uniqueOwner } from '../../../src/primitives/lease/owner.ts'

@@ -1,8 +1,8 @@
 import pg from 'pg'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { freshPool } from '#support/postgres'
+import { postgres } from '#support/store-engines'
 import { describeBaseContract } from '../../../../../test/contracts/base.ts'
-import { freshPool } from '../../../../../test/support/postgres.ts'
-import { postgres } from '../../../../../test/support/store-engines.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
 

@@ -1,8 +1,8 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { tempFolder } from '#support/files'
+import { openSqlite } from '#support/sqlite'
+import { sqlite } from '#support/store-engines'
 import { describeBaseContract } from '../../../../../test/contracts/base.ts'
-import { tempFolder } from '../../../../../test/support/files.ts'
-import { openSqlite } from '../../../../../test/support/sqlite.ts'
-import { sqlite } from '../../../../../test/support/store-engines.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
 

@@ -1,15 +1,15 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { tempFolder } from '#support/files'
+import { freshPool } from '#support/postgres'
+import { startFixture } from '#support/process'
+import { openSqlite } from '#support/sqlite'
+import { postgres, sqlite } from '#support/store-engines'
+import { until } from '#support/wait'
 import {
   type KeepLeasesOptions,
   keepLeases,
   type LeaseKeeper,
 } from '../../../../../test/contracts/base/keepers.ts'
-import { tempFolder } from '../../../../../test/support/files.ts'
-import { freshPool } from '../../../../../test/support/postgres.ts'
-import { startFixture } from '../../../../../test/support/process.ts'
-import { openSqlite } from '../../../../../test/support/sqlite.ts'
-import { postgres, sqlite } from '../../../../../test/support/store-engines.ts'
-import { until } from '../../../../../test/support/wait.ts'
 import { migrations } from '../../../src/admin/tables/index.ts'
 import { silentLog } from '../../../src/core/diagnostics/log.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'

@@ -4,21 +4,14 @@ import { holdfast } from 'holdfast'
 import pg from 'pg'
 import * as v from 'valibot'
 import { describe, expect, it, onTestFinished } from 'vitest'
+import type { Contents } from '#support/database-sources'
+import { createOutbox, startConsumer, storeQueue } from '#support/message-engines'
+import { campaign, hfOn, locksOn, startRecovery, startReplication, twoPhaseOn } from '#support/on-store'
+import { freshDatabase } from '#support/postgres'
+import { postgres } from '#support/store-engines'
+import { tcpProxy } from '#support/tcp-proxy'
+import { until } from '#support/wait'
 import { keepLeases } from '../../../../../test/contracts/base/keepers.ts'
-import type { Contents } from '../../../../../test/support/database-sources.ts'
-import { createOutbox, startConsumer, storeQueue } from '../../../../../test/support/message-engines.ts'
-import {
-  campaign,
-  hfOn,
-  locksOn,
-  startRecovery,
-  startReplication,
-  twoPhaseOn,
-} from '../../../../../test/support/on-store.ts'
-import { freshDatabase } from '../../../../../test/support/postgres.ts'
-import { postgres } from '../../../../../test/support/store-engines.ts'
-import { tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
-import { until } from '../../../../../test/support/wait.ts'
 import { migrations } from '../../../src/admin/tables/index.ts'
 import { createReplica } from '../../../src/api/replica.ts'
 import { memoryBroker } from '../../../src/api/testing/index.ts'

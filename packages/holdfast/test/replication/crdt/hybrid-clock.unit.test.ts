@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { manualClock } from '../../../../../test/support/manual-clock.ts'
+import { manualClock } from '#support/manual-clock'
 import { nextStamp } from '../../../src/replication/crdt/hybrid-clock.ts'
 import {
   compareHlcTimestamps,

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { casesOf, SEED } from '../../../../../test/support/random-cases.ts'
+import { casesOf, SEED } from '#support/random-cases'
 import {
   compareVectors,
   gCounter,

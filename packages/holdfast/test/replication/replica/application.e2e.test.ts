@@ -14,8 +14,8 @@ import {
 import { memoryBroker } from 'holdfast/testing'
 import { describe, expect, it, vi } from 'vitest'
 import { z } from 'zod'
-import { type StoreKind, storeKinds } from '../../../../../test/support/stores.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { type StoreKind, storeKinds } from '#support/stores'
+import { until } from '#support/wait'
 import { listen, openMember } from './http-member.ts'
 
 const members = ['office', 'shop']

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
-import { startReplication } from '../../../../../test/support/on-store.ts'
-import type { StoreKind } from '../../../../../test/support/stores.ts'
-import { freshStore } from '../../../../../test/support/stores.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { startReplication } from '#support/on-store'
+import type { StoreKind } from '#support/stores'
+import { freshStore } from '#support/stores'
+import { until } from '#support/wait'
 import { memoryBroker, seededRandom } from '../../../src/api/testing/index.ts'
 import { MEMBERS, type Member, openSite, type Site, siteOf } from './world.ts'
 

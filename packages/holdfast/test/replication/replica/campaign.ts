@@ -1,4 +1,4 @@
-import { startReplication } from '../../../../../test/support/on-store.ts'
+import { startReplication } from '#support/on-store'
 import { seededRandom } from '../../../src/api/testing/index.ts'
 import { pnCounter } from '../../../src/replication/crdt/index.ts'
 import { expectedReading, type Known, Model, type Op, type Policy } from './model.ts'

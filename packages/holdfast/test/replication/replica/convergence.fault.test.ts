@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import type { StoreKind } from '../../../../../test/support/stores.ts'
+import type { StoreKind } from '#support/stores'
 import { runCampaign } from './campaign.ts'
 import { runMembershipCampaign } from './membership-campaign.ts'
 import { MEMBERS, openSite, type Site } from './world.ts'

@@ -15,9 +15,9 @@ import {
   type ReplicationOptions,
 } from 'holdfast/replica'
 import { onTestFinished } from 'vitest'
-import { freshHoldfast } from '../../../../../test/support/fresh-holdfast.ts'
-import type { StoreKind } from '../../../../../test/support/stores.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { freshHoldfast } from '#support/fresh-holdfast'
+import type { StoreKind } from '#support/stores'
+import { until } from '#support/wait'
 
 export async function listen(listener: RequestListener): Promise<string> {
   // On a busy machine, the server could otherwise close an idle connection while a client reuses it.

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { type FreshHoldfast, freshHoldfast } from '../../../../../test/support/fresh-holdfast.ts'
+import { type FreshHoldfast, freshHoldfast } from '#support/fresh-holdfast'
 import { httpPeer } from '../../../src/replication/replica/http/http-peer.ts'
 import { cartReplica, cartServer } from './cart-server.ts'
 

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
-import { startFixture } from '../../../../../test/support/process.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { startFixture } from '#support/process'
+import { until } from '#support/wait'
 import { openMember } from './http-member.ts'
 
 const RECORDS = 100_000

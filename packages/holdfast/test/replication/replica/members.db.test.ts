@@ -3,9 +3,9 @@
 import { silentLog } from 'holdfast'
 import { createReplica, defineCollection } from 'holdfast/replica'
 import { describe, expect, it, onTestFinished } from 'vitest'
-import { freshHoldfast } from '../../../../../test/support/fresh-holdfast.ts'
-import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { freshHoldfast } from '#support/fresh-holdfast'
+import { inThisRun, storeKinds } from '#support/stores'
+import { until } from '#support/wait'
 import { holdfast as command } from '../../cli/run.ts'
 
 interface Peer {

@@ -4,8 +4,8 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { StoreAt } from '../../../../../test/support/store-at.ts'
-import { freshStore } from '../../../../../test/support/stores.ts'
+import type { StoreAt } from '#support/store-at'
+import { freshStore } from '#support/stores'
 import { createCleanup } from '../../../src/admin/tables/cleanup.ts'
 import { seededRandom } from '../../../src/api/testing/index.ts'
 import { consoleLog } from '../../../src/core/diagnostics/log.ts'

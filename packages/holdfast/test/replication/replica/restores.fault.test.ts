@@ -1,7 +1,7 @@
 import { mergeable, observedRemoveMap, observedRemoveSet, pnCounter } from 'holdfast/replica'
 import { expect, it } from 'vitest'
 import { z } from 'zod'
-import { type GoBack, keepState } from '../../../../../test/support/go-back.ts'
+import { type GoBack, keepState } from '#support/go-back'
 import { seededRandom } from '../../../src/api/testing/index.ts'
 import { openMember } from './http-member.ts'
 

@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { afterEach, expect, it, onTestFinished, vi } from 'vitest'
-import { timersOf } from '../../../../../test/support/timers.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { timersOf } from '#support/timers'
+import { until } from '#support/wait'
 import { Deadline } from '../../../src/store/engine/deadline.ts'
 
 afterEach(() => {

@@ -4,8 +4,8 @@ import { memoryBroker } from 'holdfast/testing'
 import pg from 'pg'
 import * as v from 'valibot'
 import { expect, it } from 'vitest'
-import { freshHoldfast } from '../../../../../test/support/fresh-holdfast.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { freshHoldfast } from '#support/fresh-holdfast'
+import { until } from '#support/wait'
 import { holdfast } from '../../cli/run.ts'
 
 it('keeps signals and their order after a move, and doctor prints the remedy for events', async () => {

@@ -3,9 +3,9 @@ import { createLocks } from 'holdfast/lock'
 import { holdfast as onPg } from 'holdfast/pg'
 import * as v from 'valibot'
 import { expect, it, onTestFinished } from 'vitest'
-import { freshHoldfast } from '../../../../../test/support/fresh-holdfast.ts'
-import { freshPool } from '../../../../../test/support/postgres.ts'
-import { inThisRun, storeKinds } from '../../../../../test/support/stores.ts'
+import { freshHoldfast } from '#support/fresh-holdfast'
+import { freshPool } from '#support/postgres'
+import { inThisRun, storeKinds } from '#support/stores'
 
 const ORDERS = { events: { paid: v.string() }, key: (id: string) => id }
 const REFUSED = { code: 'SCHEMA_REVISION', details: { found: 2, needed: 1 } }

@@ -3,7 +3,7 @@
 import { EventEmitter } from 'node:events'
 import pg from 'pg'
 import { expect, it, vi } from 'vitest'
-import { postgres } from '../../../../../test/support/store-engines.ts'
+import { postgres } from '#support/store-engines'
 import { storeLocks } from '../../../src/concurrency/lock/store/store-engine.ts'
 import { toLog } from '../../../src/core/diagnostics/log.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'

@@ -1,9 +1,9 @@
 import net from 'node:net'
 import pg from 'pg'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
-import { postgres } from '../../../../../test/support/store-engines.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { type FreshPool, freshPool } from '#support/postgres'
+import { postgres } from '#support/store-engines'
+import { until } from '#support/wait'
 import { sql } from '../../../src/store/sql/sql.ts'
 
 let database: FreshPool

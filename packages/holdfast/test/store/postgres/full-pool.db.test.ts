@@ -1,9 +1,9 @@
 import { once } from 'node:events'
 import type pg from 'pg'
 import { expect, it, vi } from 'vitest'
-import { freshPool } from '../../../../../test/support/postgres.ts'
-import { postgres } from '../../../../../test/support/store-engines.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { freshPool } from '#support/postgres'
+import { postgres } from '#support/store-engines'
+import { until } from '#support/wait'
 import { sql } from '../../../src/store/sql/sql.ts'
 
 const URGENT = { urgent: true }

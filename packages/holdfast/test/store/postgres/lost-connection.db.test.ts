@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
-import { freshPool } from '../../../../../test/support/postgres.ts'
-import { postgres } from '../../../../../test/support/store-engines.ts'
+import { freshPool } from '#support/postgres'
+import { postgres } from '#support/store-engines'
 
 it.each(['statement', 'COMMIT'])(
   "reports the server's reason for ending a connection at the next %s",

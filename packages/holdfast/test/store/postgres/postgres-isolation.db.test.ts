@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
-import { type FreshPool, freshPool } from '../../../../../test/support/postgres.ts'
-import { postgres } from '../../../../../test/support/store-engines.ts'
+import { type FreshPool, freshPool } from '#support/postgres'
+import { postgres } from '#support/store-engines'
 import { migrations } from '../../../src/admin/tables/index.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import type { Isolation } from '../../../src/store/sql/dialect.ts'

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
-import { tempFolder } from '../../../../../test/support/files.ts'
-import { freshPool } from '../../../../../test/support/postgres.ts'
-import { openSqlite } from '../../../../../test/support/sqlite.ts'
-import { postgres, sqlite } from '../../../../../test/support/store-engines.ts'
+import { tempFolder } from '#support/files'
+import { freshPool } from '#support/postgres'
+import { openSqlite } from '#support/sqlite'
+import { postgres, sqlite } from '#support/store-engines'
 import type { Store } from '../../../src/store/store.ts'
 
 /** The callback calls `store` instead of `tx`, and no second connection is available. */

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
-import { freshPool } from '../../../../../test/support/postgres.ts'
-import { postgres } from '../../../../../test/support/store-engines.ts'
+import { freshPool } from '#support/postgres'
+import { postgres } from '#support/store-engines'
 import { sql } from '../../../src/store/sql/sql.ts'
 
 it('reports a single statement on a read-only connection as not applied, and replaces the connection', async () => {

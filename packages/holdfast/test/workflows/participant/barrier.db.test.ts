@@ -1,8 +1,8 @@
 /** Tests the barrier against duplicated, reordered and stale calls, on SQLite and PostgreSQL. */
 
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
-import type { StoreAt } from '../../../../../test/support/store-at.ts'
-import { inThisRun } from '../../../../../test/support/stores.ts'
+import type { StoreAt } from '#support/store-at'
+import { inThisRun } from '#support/stores'
 import { createCleanup } from '../../../src/admin/tables/cleanup.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
 import { HoldfastError } from '../../../src/core/errors/errors.ts'
@@ -321,7 +321,7 @@ describe('on postgres', () => {
         go = resolve
       })
     })
-    const { until } = await import('../../../../../test/support/wait.ts')
+    const { until } = await import('#support/wait')
     await until(
       async () =>
         (

@@ -1,7 +1,7 @@
 /** Acquires a lease and calls one step, directly or over HTTP. Suspends itself with SIGSTOP at `stopAt`. */
 
-import { openStoreAt } from '../../../../../test/support/store-at.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { openStoreAt } from '#support/store-at'
+import { until } from '#support/wait'
 import { failpoints } from '../../../src/api/testing/index.ts'
 import { acquireLease } from '../../../src/primitives/lease/acquire.ts'
 import { sql } from '../../../src/store/sql/sql.ts'

@@ -1,7 +1,7 @@
 /** An HTTP participant in a separate process, so that a test can suspend it during a step. */
 
 import { createServer } from 'node:http'
-import { openStoreAt } from '../../../../../test/support/store-at.ts'
+import { openStoreAt } from '#support/store-at'
 import { toNodeHandler } from '../../../src/api/http/to-node-handler.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
 import { sql } from '../../../src/store/sql/sql.ts'

@@ -8,8 +8,8 @@ import { holdfast, silentLog, sql } from 'holdfast'
 import { type ActionRequest, type Admin, createAdmin } from 'holdfast/admin'
 import { createTwoPhase } from 'holdfast/two-phase'
 import { expect, it } from 'vitest'
-import { freshHoldfast } from '../../../../../test/support/fresh-holdfast.ts'
-import { storeKinds } from '../../../../../test/support/stores.ts'
+import { freshHoldfast } from '#support/fresh-holdfast'
+import { storeKinds } from '#support/stores'
 import { seededRandom } from '../../../src/api/testing/index.ts'
 import {
   type Belief,

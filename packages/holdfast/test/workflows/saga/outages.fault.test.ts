@@ -4,7 +4,7 @@
  * `HOLDFAST_SAGA_PROGRAMS` sets the number of programs, and `HOLDFAST_SAGA_SEED` the first seed.
  */
 import { expect, it } from 'vitest'
-import { storeKinds } from '../../../../../test/support/stores.ts'
+import { storeKinds } from '#support/stores'
 import { advance } from '../../../src/api/entries/testing.ts'
 import { seededRandom } from '../../../src/api/testing/index.ts'
 import type { SagaContext } from '../../../src/index.ts'

@@ -1,5 +1,5 @@
 /** Presents the engines' objects to a saga as the results of `holdfast(db)`, `hf.topic` and so on. */
-import type { TestOutbox } from '../../../../../test/support/message-engines.ts'
+import type { TestOutbox } from '#support/message-engines'
 import { INTERNALS } from '../../../src/core/validation/private-keys.ts'
 import type { StandardSchemaV1 } from '../../../src/core/validation/standard-schema.ts'
 import type { OwnTransaction, Store } from '../../../src/store/store.ts'

@@ -1,7 +1,7 @@
 /** Opens the stores of random programs. Used by both the tests and their child processes. */
 
-import { twoPhaseOn } from '../../../../../test/support/on-store.ts'
-import { openStoreAt } from '../../../../../test/support/store-at.ts'
+import { twoPhaseOn } from '#support/on-store'
+import { openStoreAt } from '#support/store-at'
 import type { ProgramStores } from './program.ts'
 
 /** Each address is an SQLite file path or a PostgreSQL URL. */

@@ -5,9 +5,9 @@
  */
 
 import { describe, expect, it } from 'vitest'
-import { startFixture } from '../../../../../test/support/process.ts'
-import { isStopped } from '../../../../../test/support/process-killer.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { startFixture } from '#support/process'
+import { isStopped } from '#support/process-killer'
+import { until } from '#support/wait'
 import { readUnsettled } from '../../../src/admin/api/queries/sagas-in-flight.ts'
 import { seededRandom } from '../../../src/api/testing/index.ts'
 import { sql } from '../../../src/store/sql/sql.ts'

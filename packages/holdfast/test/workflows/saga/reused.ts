@@ -3,9 +3,9 @@
  * Use it only in tests that start no child processes and that leave all connections idle or closed.
  */
 
-import { afterEachFile } from '../../../../../test/support/each-file/cleanups.ts'
-import { openStoreAt, type StoreAt } from '../../../../../test/support/store-at.ts'
-import { freshStore } from '../../../../../test/support/stores.ts'
+import { afterEachFile } from '#support/each-file/cleanups'
+import { openStoreAt, type StoreAt } from '#support/store-at'
+import { freshStore } from '#support/stores'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { EFFECTS, stores } from './stores.ts'

@@ -1,6 +1,6 @@
 /** A child process that runs random programs. If `failpoint` is set, it kills or pauses itself there. */
 
-import { startRecovery } from '../../../../../test/support/on-store.ts'
+import { startRecovery } from '#support/on-store'
 import { armFailpointsFromEnv } from '../../../src/api/testing/index.ts'
 import { sagaRunner } from './engine.ts'
 import { toChild, toSaga } from './program.ts'

@@ -1,4 +1,4 @@
-import { type TcpProxy, tcpProxy } from '../../../../../test/support/tcp-proxy.ts'
+import { type TcpProxy, tcpProxy } from '#support/tcp-proxy'
 import type { Addresses, Victim } from './stores.ts'
 
 /** Puts the `victim` database behind a proxy, so that a test can make it unreachable. */

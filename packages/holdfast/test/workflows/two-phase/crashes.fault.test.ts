@@ -1,9 +1,9 @@
 /** Kills, pauses or suspends the coordinator at each of its failpoints. */
 import { readdirSync, readFileSync } from 'node:fs'
 import { afterEach, describe, expect, it } from 'vitest'
-import { startFixture } from '../../../../../test/support/process.ts'
-import { isStopped } from '../../../../../test/support/process-killer.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { startFixture } from '#support/process'
+import { isStopped } from '#support/process-killer'
+import { until } from '#support/wait'
 import { failpoints } from '../../../src/api/testing/index.ts'
 import { DECIDED, POINTS } from './points.ts'
 import { move, moved, openWorld, places, recoverAll, type World } from './world.ts'

@@ -4,11 +4,11 @@
  */
 import { chmodSync } from 'node:fs'
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest'
+import { tempFolder } from '#support/files'
+import { freshDatabase } from '#support/postgres'
+import { describeWith, etcdServer } from '#support/servers'
+import { until } from '#support/wait'
 import { Cluster, isPatroniInstalled } from '../../../../../scripts/soak/cluster.ts'
-import { tempFolder } from '../../../../../test/support/files.ts'
-import { freshDatabase } from '../../../../../test/support/postgres.ts'
-import { describeWith, etcdServer } from '../../../../../test/support/servers.ts'
-import { until } from '../../../../../test/support/wait.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
 import { openShop } from './shop.ts'
 

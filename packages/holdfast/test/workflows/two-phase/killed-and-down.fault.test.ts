@@ -1,7 +1,7 @@
 /** Combines two faults: the coordinator is killed or paused, and a participant or the log is unreachable. */
 
 import { afterEach, describe, expect, it } from 'vitest'
-import { startFixture } from '../../../../../test/support/process.ts'
+import { startFixture } from '#support/process'
 import { failpoints } from '../../../src/api/testing/index.ts'
 import { behindProxy } from './behind-proxy.ts'
 import { DECIDED, POINTS } from './points.ts'

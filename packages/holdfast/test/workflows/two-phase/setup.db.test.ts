@@ -2,12 +2,12 @@
 
 import pg from 'pg'
 import { expect, it } from 'vitest'
-import { tempFolder } from '../../../../../test/support/files.ts'
-import { twoPhaseOn } from '../../../../../test/support/on-store.ts'
-import { freshPool } from '../../../../../test/support/postgres.ts'
-import { startPostgres } from '../../../../../test/support/postgres-server.ts'
-import { openSqlite } from '../../../../../test/support/sqlite.ts'
-import { postgres, sqlite } from '../../../../../test/support/store-engines.ts'
+import { tempFolder } from '#support/files'
+import { twoPhaseOn } from '#support/on-store'
+import { freshPool } from '#support/postgres'
+import { startPostgres } from '#support/postgres-server'
+import { openSqlite } from '#support/sqlite'
+import { postgres, sqlite } from '#support/store-engines'
 import { migrations } from '../../../src/admin/tables/index.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 

@@ -1,10 +1,10 @@
 /** The stores of the two-phase tests. Child processes import this file too. */
 
 import pg from 'pg'
-import type { TwoPhaseSetup } from '../../../../../test/support/on-store.ts'
-import { twoPhaseOn } from '../../../../../test/support/on-store.ts'
-import { openSqlite } from '../../../../../test/support/sqlite.ts'
-import { postgres, sqlite } from '../../../../../test/support/store-engines.ts'
+import type { TwoPhaseSetup } from '#support/on-store'
+import { twoPhaseOn } from '#support/on-store'
+import { openSqlite } from '#support/sqlite'
+import { postgres, sqlite } from '#support/store-engines'
 import type { ContextCarrier } from '../../../src/core/context/carrier.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'

@@ -1,10 +1,10 @@
 /** The test fixture: two participant databases and a decision log. */
 
 import { afterAll, beforeAll, beforeEach } from 'vitest'
-import { tempFolder } from '../../../../../test/support/files.ts'
-import type { TwoPhaseSetup } from '../../../../../test/support/on-store.ts'
-import { freshPool } from '../../../../../test/support/postgres.ts'
-import { until } from '../../../../../test/support/wait.ts'
+import { tempFolder } from '#support/files'
+import type { TwoPhaseSetup } from '#support/on-store'
+import { freshPool } from '#support/postgres'
+import { until } from '#support/wait'
 import { migrations } from '../../../src/admin/tables/index.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import type { Store } from '../../../src/store/store.ts'

@@ -2,10 +2,10 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as driver from '@platformatic/kafka'
 import { afterAll, describe, onTestFinished } from 'vitest'
-import { type KafkaServerOptions, kafkaIsMissing, ownKafka } from '../../../../../../test/support/kafka.ts'
-import { isStopped } from '../../../../../../test/support/process-killer.ts'
-import type { OwnServer } from '../../../../../../test/support/servers.ts'
-import { until } from '../../../../../../test/support/wait.ts'
+import { type KafkaServerOptions, kafkaIsMissing, ownKafka } from '#support/kafka'
+import { isStopped } from '#support/process-killer'
+import type { OwnServer } from '#support/servers'
+import { until } from '#support/wait'
 import {
   type KafkaBroker,
   type KafkaOptions,

@@ -1,5 +1,5 @@
-import { openRunFolder } from '../../../../../../test/support/run-folder.ts'
-import { stopSharedServers } from '../../../../../../test/support/servers.ts'
+import { openRunFolder } from '#support/run-folder'
+import { stopSharedServers } from '#support/servers'
 
 export default function setup(): () => void {
   const folder = openRunFolder()

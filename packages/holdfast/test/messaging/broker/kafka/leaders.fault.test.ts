@@ -1,11 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { metadataV12 } from '@platformatic/kafka'
 import { expect, it } from 'vitest'
+import type { OwnServer } from '#support/servers'
+import { until } from '#support/wait'
 import { byKey, firstsByKey, messages } from '../../../../../../test/contracts/broker/messages.ts'
 import { publishUntilStored } from '../../../../../../test/contracts/broker/publish.ts'
 import { readAll } from '../../../../../../test/contracts/broker/read.ts'
-import type { OwnServer } from '../../../../../../test/support/servers.ts'
-import { until } from '../../../../../../test/support/wait.ts'
 import type { Message } from '../../../../src/messaging/broker/broker.ts'
 import { asOperator, describeKafka, open, whileFrozen } from './cluster.ts'
 

@@ -5,6 +5,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import zlib from 'node:zlib'
 import * as driver from '@platformatic/kafka'
 import { expect, it, onTestFinished, vi } from 'vitest'
+import { findBinary } from '#support/servers'
+import { until } from '#support/wait'
 import {
   byKey,
   firstsByKey,
@@ -16,8 +18,6 @@ import {
 import { publishAll, publishUntilStored } from '../../../../../../test/contracts/broker/publish.ts'
 import { readAll, readPartition } from '../../../../../../test/contracts/broker/read.ts'
 import { startDemo } from '../../../../../../test/demo/start-demo.ts'
-import { findBinary } from '../../../../../../test/support/servers.ts'
-import { until } from '../../../../../../test/support/wait.ts'
 import type { Broker, Message } from '../../../../src/messaging/broker/broker.ts'
 import { kafkaBroker } from '../../../../src/messaging/broker/kafka/index.ts'
 import { freshShop, Order } from '../../../api/messages/shop.ts'

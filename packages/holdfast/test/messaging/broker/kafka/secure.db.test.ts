@@ -9,13 +9,13 @@ import {
   ResourceTypes,
 } from '@platformatic/kafka'
 import { expect, it } from 'vitest'
+import type { KafkaServerOptions } from '#support/kafka'
+import { freePorts } from '#support/ports'
+import { runFolder } from '#support/servers'
+import { until } from '#support/wait'
 import { messages } from '../../../../../../test/contracts/broker/messages.ts'
 import { publishAll } from '../../../../../../test/contracts/broker/publish.ts'
 import { readAll } from '../../../../../../test/contracts/broker/read.ts'
-import type { KafkaServerOptions } from '../../../../../../test/support/kafka.ts'
-import { freePorts } from '../../../../../../test/support/ports.ts'
-import { runFolder } from '../../../../../../test/support/servers.ts'
-import { until } from '../../../../../../test/support/wait.ts'
 import { asOperator, describeKafka, open } from './cluster.ts'
 
 type Rule = Parameters<typeof createAclsV3.createRequest>[0][number]

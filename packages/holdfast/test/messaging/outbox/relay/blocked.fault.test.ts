@@ -1,9 +1,9 @@
 /** Work that cannot proceed does not delay other work. All keys of a test share one partition. */
 
 import { describe, expect, it } from 'vitest'
-import { createOutbox, type TestRelayOptions } from '../../../../../../test/support/message-engines.ts'
-import { storeKinds } from '../../../../../../test/support/stores.ts'
-import { until } from '../../../../../../test/support/wait.ts'
+import { createOutbox, type TestRelayOptions } from '#support/message-engines'
+import { storeKinds } from '#support/stores'
+import { until } from '#support/wait'
 import { silentLog } from '../../../../src/core/diagnostics/log.ts'
 import { HoldfastError } from '../../../../src/core/errors/errors.ts'
 import { deferred } from '../../../../src/core/time/deferred.ts'

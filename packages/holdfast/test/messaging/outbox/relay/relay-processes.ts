@@ -1,11 +1,11 @@
 /** Tests with relays in child processes, which are killed, suspended and resumed. */
 
 import { describe, expect, it } from 'vitest'
-import { createOutbox } from '../../../../../../test/support/message-engines.ts'
-import { type Fixture, startFixture } from '../../../../../../test/support/process.ts'
-import { isStopped } from '../../../../../../test/support/process-killer.ts'
-import type { StoreKind } from '../../../../../../test/support/stores.ts'
-import { until } from '../../../../../../test/support/wait.ts'
+import { createOutbox } from '#support/message-engines'
+import { type Fixture, startFixture } from '#support/process'
+import { isStopped } from '#support/process-killer'
+import type { StoreKind } from '#support/stores'
+import { until } from '#support/wait'
 import { listLeases } from '../../../../src/primitives/lease/list.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import type { Store } from '../../../../src/store/store.ts'

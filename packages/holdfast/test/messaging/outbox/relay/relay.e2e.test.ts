@@ -1,14 +1,10 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import {
-  createOutbox,
-  type TestOutbox,
-  type TestRelayOptions,
-} from '../../../../../../test/support/message-engines.ts'
-import { openStoreAt } from '../../../../../../test/support/store-at.ts'
-import { storeKinds } from '../../../../../../test/support/stores.ts'
-import { until } from '../../../../../../test/support/wait.ts'
+import { createOutbox, type TestOutbox, type TestRelayOptions } from '#support/message-engines'
+import { openStoreAt } from '#support/store-at'
+import { storeKinds } from '#support/stores'
+import { until } from '#support/wait'
 import { HoldfastError } from '../../../../src/core/errors/errors.ts'
 import { LINGER_MS } from '../../../../src/core/time/poll-interval.ts'
 import type { Broker, Message } from '../../../../src/messaging/broker/broker.ts'

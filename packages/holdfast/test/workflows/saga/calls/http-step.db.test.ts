@@ -4,9 +4,9 @@
 
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { z } from 'zod'
-import { type FreshPool, freshPool } from '../../../../../../test/support/postgres.ts'
-import { postgres } from '../../../../../../test/support/store-engines.ts'
-import { until } from '../../../../../../test/support/wait.ts'
+import { type FreshPool, freshPool } from '#support/postgres'
+import { postgres } from '#support/store-engines'
+import { until } from '#support/wait'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import type { Store } from '../../../../src/store/store.ts'
 import { readStepHeaders, STEP_HEADERS } from '../../../../src/workflows/participant/http/wire.ts'

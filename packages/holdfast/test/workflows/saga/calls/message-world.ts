@@ -2,11 +2,7 @@
  * An order service whose sagas send messages to a kitchen. Each service has a database, outbox and consumer.
  */
 
-import {
-  createOutbox,
-  startConsumer,
-  type TestOutbox,
-} from '../../../../../../test/support/message-engines.ts'
+import { createOutbox, startConsumer, type TestOutbox } from '#support/message-engines'
 import { isHoldfastError } from '../../../../src/core/errors/errors.ts'
 import type { Broker } from '../../../../src/messaging/broker/broker.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { inThisRun } from '../../../../../../test/support/stores.ts'
-import { until } from '../../../../../../test/support/wait.ts'
+import { inThisRun } from '#support/stores'
+import { until } from '#support/wait'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import type { OwnTransaction } from '../../../../src/store/store.ts'
 import { saga } from '../engine.ts'

@@ -1,8 +1,8 @@
 /** Tests attempts, child sagas and starts that overlap in time with other events. */
 
 import { describe, expect, it } from 'vitest'
-import { inThisRun } from '../../../../../../test/support/stores.ts'
-import { until } from '../../../../../../test/support/wait.ts'
+import { inThisRun } from '#support/stores'
+import { until } from '#support/wait'
 import { HoldfastError } from '../../../../src/core/errors/errors.ts'
 import { systemClock } from '../../../../src/core/time/clock.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'

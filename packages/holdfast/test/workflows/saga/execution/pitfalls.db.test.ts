@@ -1,8 +1,8 @@
 /** Tests invalid input and well-known pitfalls of saga implementations. */
 
 import { describe, expect, it } from 'vitest'
-import { inThisRun } from '../../../../../../test/support/stores.ts'
-import { until } from '../../../../../../test/support/wait.ts'
+import { inThisRun } from '#support/stores'
+import { until } from '#support/wait'
 import { deferred } from '../../../../src/core/time/deferred.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import { createParticipant } from '../../../../src/workflows/participant/participant.ts'

@@ -1,8 +1,8 @@
 /** A replay, even after a deploy or a retry, sees the same signals, errors and outcomes as the first run. */
 
 import { describe, expect, it } from 'vitest'
-import { inThisRun } from '../../../../../../test/support/stores.ts'
-import { until } from '../../../../../../test/support/wait.ts'
+import { inThisRun } from '#support/stores'
+import { until } from '#support/wait'
 import { checkUpgrade } from '../../../../src/workflows/saga/admin/check-upgrade.ts'
 import type { SagaContext } from '../../../../src/workflows/saga/definition.ts'
 import { sagaOperations } from '../admin/operations.ts'

@@ -1,7 +1,7 @@
 /** Tests the `Retry-After` header of a busy participant, over real HTTP. */
 import { createServer, type RequestListener } from 'node:http'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { until } from '../../../../../../test/support/wait.ts'
+import { until } from '#support/wait'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import type { SagaContext } from '../../../../src/workflows/saga/definition.ts'
 import type { SagaRunner } from '../../../../src/workflows/saga/runner/runner.ts'

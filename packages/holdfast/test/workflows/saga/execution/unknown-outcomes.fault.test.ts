@@ -1,7 +1,7 @@
 /** A saga remembers unknown outcomes across crashes, operator commands and parking. */
 
 import { describe, expect, it } from 'vitest'
-import { until } from '../../../../../../test/support/wait.ts'
+import { until } from '#support/wait'
 import { deferred } from '../../../../src/core/time/deferred.ts'
 import { sagaOperations } from '../admin/operations.ts'
 import { saga } from '../engine.ts'

@@ -1,8 +1,8 @@
 /** Sagas continue after the database loses a reply or temporarily rejects writes. */
 
 import { afterEach, expect, it } from 'vitest'
-import { freshPool } from '../../../../../../test/support/postgres.ts'
-import { postgres } from '../../../../../../test/support/store-engines.ts'
+import { freshPool } from '#support/postgres'
+import { postgres } from '#support/store-engines'
 import { failpoints } from '../../../../src/api/testing/index.ts'
 import { HoldfastError } from '../../../../src/core/errors/errors.ts'
 import { saga } from '../engine.ts'

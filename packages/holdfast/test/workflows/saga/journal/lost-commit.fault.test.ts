@@ -2,9 +2,9 @@
 
 import pg from 'pg'
 import { expect, it } from 'vitest'
-import { createOutbox } from '../../../../../../test/support/message-engines.ts'
-import { postgres } from '../../../../../../test/support/store-engines.ts'
-import { tcpProxy } from '../../../../../../test/support/tcp-proxy.ts'
+import { createOutbox } from '#support/message-engines'
+import { postgres } from '#support/store-engines'
+import { tcpProxy } from '#support/tcp-proxy'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import type { OwnTransaction, Store } from '../../../../src/store/store.ts'
 import { sagaOperations } from '../admin/operations.ts'

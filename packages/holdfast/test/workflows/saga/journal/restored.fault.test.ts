@@ -1,7 +1,7 @@
 /** The journal's store loses its latest commits while a runner has sagas in memory and keeps its leases. */
 
 import { describe, expect, it } from 'vitest'
-import { until } from '../../../../../../test/support/wait.ts'
+import { until } from '#support/wait'
 import { HoldfastError } from '../../../../src/core/errors/errors.ts'
 import { deferred } from '../../../../src/core/time/deferred.ts'
 import { sql } from '../../../../src/store/sql/sql.ts'

@@ -1,7 +1,7 @@
 /** Tests which values sagas and steps accept as inputs and results. */
 
 import { describe, expect, it } from 'vitest'
-import { inThisRun } from '../../../../../../test/support/stores.ts'
+import { inThisRun } from '#support/stores'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import { sagaOperations } from '../admin/operations.ts'
 import { saga } from '../engine.ts'

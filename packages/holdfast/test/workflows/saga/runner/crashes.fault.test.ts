@@ -1,7 +1,7 @@
 /** Kills workers and checks that their sagas in flight are recovered. Uses only the public API. */
 
 import { describe, expect, it } from 'vitest'
-import { until } from '../../../../../../test/support/wait.ts'
+import { until } from '#support/wait'
 import { freshTrips } from './trip-world.ts'
 
 const SETUPS = [

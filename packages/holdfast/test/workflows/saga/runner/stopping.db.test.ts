@@ -1,8 +1,8 @@
 /** Tests how cancellation, timeouts, `s.pivot`, `s.race` and runner shutdown affect a running saga. */
 
 import { describe, expect, expectTypeOf, it, vi } from 'vitest'
-import { inThisRun } from '../../../../../../test/support/stores.ts'
-import { until } from '../../../../../../test/support/wait.ts'
+import { inThisRun } from '#support/stores'
+import { until } from '#support/wait'
 import { deferred } from '../../../../src/core/time/deferred.ts'
 import type { ForwardContext, SagaContext } from '../../../../src/workflows/saga/definition.ts'
 import { saga } from '../engine.ts'

@@ -2,9 +2,9 @@
 
 import { silentLog, sql, type WorkDefinition } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'
-import { type FreshHoldfast, freshHoldfast } from '../../../../../../test/support/fresh-holdfast.ts'
-import { startFixture } from '../../../../../../test/support/process.ts'
-import type { StoreKind } from '../../../../../../test/support/stores.ts'
+import { type FreshHoldfast, freshHoldfast } from '#support/fresh-holdfast'
+import { startFixture } from '#support/process'
+import type { StoreKind } from '#support/stores'
 import type { ProcessSettings } from './step-process.ts'
 import { openTrips, type TripSettings } from './trip.ts'
 

@@ -4,11 +4,11 @@
  */
 
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { type FreshPool, freshPool } from '../../../../../../test/support/postgres.ts'
-import { isStopped } from '../../../../../../test/support/process-killer.ts'
-import { postgres } from '../../../../../../test/support/store-engines.ts'
-import { storeKinds } from '../../../../../../test/support/stores.ts'
-import { until } from '../../../../../../test/support/wait.ts'
+import { type FreshPool, freshPool } from '#support/postgres'
+import { isStopped } from '#support/process-killer'
+import { postgres } from '#support/store-engines'
+import { storeKinds } from '#support/stores'
+import { until } from '#support/wait'
 import type { Store } from '../../../../src/store/store.ts'
 import { prepareAccounts, readAccount, serveAccounts } from '../../participant/account-step.ts'
 import type { Service } from '../../participant/listen.ts'
