@@ -38,7 +38,11 @@ function onHoldfast(limits: object): Open {
     await hf.migrate()
     const job = hf.job('job', work, limits)
     return {
-      add: (inputs) => job.startMany(inputs.map((input) => ({ input }))),
+      add: (inputs) =>
+        job.startMany(
+          hf,
+          inputs.map((input) => ({ input })),
+        ),
       startWorker: () => hf.worker([job], { sagas: { concurrency: slots } }).start(),
       close: () => hf.close(),
     }
