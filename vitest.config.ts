@@ -77,6 +77,7 @@ const ONLY_IN_FULL_RUN = [
   // Further examples, and the cleanup after an interrupted test run.
   'test/demo/{saga,two-phase,replicas}-flow.e2e.test.ts',
   'test/demo/demo.e2e.test.ts', // the step `demo` runs the same program
+  'test/docs/guides.e2e.test.ts',
   'test/examples/bank.e2e.test.ts',
   'test/interrupted/interrupted.fault.test.ts',
   // Without these files, Kafka, Python and the studio run in their short form.

@@ -2,7 +2,8 @@
  * Type-checks the code blocks of the documentation and the examples of doc comments. Checks that relative links
  * point to existing targets.
  *
- * A block marked `ts` must be a complete module. Mark a block `ts fragment` to skip the type check.
+ * A block marked `ts` must be a complete module. Mark a block `ts fragment` to skip the type check. If a block
+ * begins with a comment such as `// app.ts`, the other blocks of its page can import it under that name.
  */
 import { existsSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, join, relative } from 'node:path'
@@ -42,7 +43,7 @@ for (const [kind, files] of [
   ['comments', [join(root, 'scripts/docs/example-scope.d.ts')]],
 ]) {
   const config = join(folder, kind, 'tsconfig.json')
-  writeFileSync(config, JSON.stringify({ extends: join(root, 'tsconfig.json'), include: ['*.ts'], files }))
+  writeFileSync(config, JSON.stringify({ extends: join(root, 'tsconfig.json'), include: ['**/*.ts'], files }))
   if (run('tsc', ['-p', relative(root, config)]) !== 0)
     problems.push(`a ts block of the ${kind} does not compile; the line numbers above match its source file`)
 }
@@ -52,9 +53,11 @@ process.exit(problems.length > 0 ? 1 : 0)
 
 /** Pads the code with empty lines, so that line numbers in compiler errors match the source. */
 function writeModule(kind, { path, line, text }) {
-  const name = `${path.replaceAll('/', '.')}.${line}.ts`
-  mkdirSync(join(folder, kind), { recursive: true })
-  writeFileSync(join(folder, kind, name), `${'\n'.repeat(line)}${text}\nexport {}\n`)
+  const own = join(folder, kind, path.replaceAll('/', '.'))
+  mkdirSync(own, { recursive: true })
+  const named = /^\/\/ ([\w.-]+\.ts)\n/.exec(text)?.[1]
+  const name = named === undefined || existsSync(join(own, named)) ? `${line}.ts` : named
+  writeFileSync(join(own, name), `${'\n'.repeat(line)}${text}\nexport {}\n`)
 }
 
 /** Splits a page into its fenced blocks and the lines between them (blocks become empty lines). */
