@@ -141,6 +141,8 @@ function bundled(path: string): string {
       platform: 'node',
       target: 'node20',
       packages: 'external',
+      alias: { '#support': './test/support' }, // would otherwise count as an external package
+      absWorkingDir: root,
       sourcemap: 'inline',
       tsconfig: join(root, 'tsconfig.json'), // with the paths for `holdfast/x`
       logLevel: 'error',
