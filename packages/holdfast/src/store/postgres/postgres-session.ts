@@ -1,14 +1,19 @@
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import type { BorrowedClient } from '../engine/borrowed-client.ts'
 import type { BeginOptions, Session, Statement, StatementResult } from '../engine/engine.ts'
+import { BY_INDEX, PLAN_BY_INDEX } from '../sql/by-index.ts'
 import type { PreparedEnd } from '../store.ts'
 import { DelayedBegin } from './postgres-begin.ts'
 import { PostgresBorrowedClient } from './postgres-borrowed-client.ts'
 import { cancelStatement } from './postgres-cancel.ts'
 import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
 import { type RequestPhase, reasonOfLoss } from './postgres-errors.ts'
+import { sendTogether } from './postgres-pipeline.ts'
 import { endPrepared } from './postgres-prepared.ts'
 import { BACKEND_PID, PostgresStatements, resultOf, type StatementOptions } from './postgres-statements.ts'
+
+/** Shares the implicit transaction of the next statement. It returns no row, which pg would add to that result. */
+const SET_PLANNER = { before: `select where ${PLAN_BY_INDEX} is null`, after: undefined }
 
 /**
  * One transaction on one pooled connection. This class sends COMMIT and ROLLBACK. It uses `DelayedBegin` to
@@ -36,7 +41,8 @@ export class PostgresSession extends PostgresStatements implements Session {
     super(options, (statement) => {
       if (!this.#begin.isSent && !alone) return this.#begin.sendWith(statement)
       this.#mayHaveCommitted ||= alone && statement !== BACKEND_PID
-      return client.query(statement)
+      const isByIndex = alone && statement.text.endsWith(BY_INDEX)
+      return (isByIndex && sendTogether(pool, client, statement, SET_PLANNER)) || client.query(statement)
     })
     this.#client = client
     this.#begin = new DelayedBegin(pool, client, begin)

@@ -110,8 +110,6 @@ export interface Dialect {
 
   /** Makes the server end this transaction if the client is idle for `ms`. Undefined on SQLite. */
   readonly setIdleTimeout: ((ms: number) => Sql) | undefined
-  /** Turns off just-in-time compilation until the transaction ends. Undefined on SQLite. */
-  readonly disableJit: Sql | undefined
 
   /**
    * Builds one DELETE for a list of keys. `key` names the key columns, `rows` holds their values, and `where`

@@ -1,4 +1,4 @@
-/** Statements that are sent in the same round trip as a query: BEGIN before the query, COMMIT after it. */
+/** Statements that are sent in the same round trip as a query: BEGIN or settings before the query, COMMIT after it. */
 export interface PipelinedControl {
   readonly before: string | undefined
   readonly after: string | undefined

@@ -62,7 +62,6 @@ export const sqliteDialect: Dialect = {
   xid: sql.raw('null'),
   databaseId: sql.raw("''"),
   setIdleTimeout: undefined,
-  disableJit: undefined,
   forceDurableCommit: sql.raw('null'),
   weakDurabilityQuery: sql.raw('select 1 as weak from pragma_synchronous where synchronous < 2'),
   notify: undefined,

@@ -42,12 +42,12 @@ export function readHeads(
 
 /**
  * PostgreSQL: selects and locks the most urgent sagas of one kind. The lanes come in descending order, and the
- * lateral join stops at the limit, so no other row is locked.
+ * lateral join stops at the limit, so no other row is locked. The query `limit` runs first.
  */
-export function lockMostUrgent(store: Store, kind: string, search: Search): Sql {
+export function lockMostUrgent(store: Store, kind: string, search: Search, limit: Sql): Sql {
   return sql`with recursive ${lanesOf(store, sql`(select cast(${kind} as text) as kind) as g`)}
-    select s.id, s.begun from ${headsOf(store, sql`lanes`, IN_LANE, { ...search, locksHeads: true })}
-    limit (select cast(${search.room} as integer))`
+    select s.id, s.begun, s.flow_key from ${headsOf(store, sql`lanes`, IN_LANE, { ...search, locksHeads: true })}
+    limit (${limit})`
 }
 
 /** Defines `lanes`, with one row for each urgency of each kind in `given`. */
@@ -81,7 +81,7 @@ export function readHeadsOfKeys(
       union all select ${below(sql`g.urgency`)} from urgencies as g where g.urgency is not null),
     lanes as (select g.urgency, ${key(sql``)} as flow_key from urgencies as g where g.urgency is not null
       union all select g.urgency, ${key(sql` and flow_key > g.flow_key`)} from lanes as g where g.flow_key is not null),
-    free as (select * from lanes as g where g.flow_key is not null and not (${store.dialect.isOneOf(sql`g.flow_key`, 'text', full)})
+    free as (select urgency, flow_key from lanes as g where g.flow_key is not null and not (${store.dialect.isOneOf(sql`g.flow_key`, 'text', full)})
       and (g.urgency % 2 = 1 or ${begunInWindow(store, saga.name, rate, sql`g.flow_key`)} < ${rate?.limit ?? 1}))`
   const inLane = sql`name = ${saga.name} and urgency = lane.urgency and flow_key = lane.flow_key`
   const room = Math.min(search.room, freeSlots(usage), concurrencyPerKey)
@@ -90,6 +90,9 @@ export function readHeadsOfKeys(
 }
 
 const KEY_HEADS_MAX = 2_000
+
+/** A statement with `select *` would not be prepared. */
+const COLUMNS = sql.raw('s.id, s.name, s.flow_key, s.urgency, s.poll_at_ms, s.begun, s.cancel, s.crashes')
 
 /** Returns a FROM clause with the first due sagas of each lane, under the alias `s`. */
 function headsOf(
@@ -105,15 +108,15 @@ function headsOf(
     and ${mayMatch(store, owner)} and crashes < ${crashesRefused}${isUnlocked}
     order by poll_at_ms limit (select cast(${room} as integer))`
   return dialect.lateral
-    ? sql`${lanes} as lane cross join lateral (select * ${first}${locksHeads ? dialect.forUpdate({ skipLocked: true }) : sql``}) as s`
+    ? sql`${lanes} as lane cross join lateral (select ${COLUMNS} ${first}${locksHeads ? dialect.forUpdate({ skipLocked: true }) : sql``}) as s`
     : sql`${lanes} as lane cross join ${table('saga')} as s on s.rowid in (select rowid ${first})`
 }
 
 /** `limit` applies to each definition, so that one definition cannot hide the others. */
 function select(store: Store, heads: Sql, limit: number, limited: AnySaga | undefined): Sql {
-  return sql`select s.id, s.name, s.flow_key, s.urgency, s.poll_at_ms, s.begun, s.cancel, s.crashes,
+  return sql`select ${COLUMNS},
       ${begunInWindow(store, limited?.name ?? '', limited?.options.rate, sql`s.flow_key`)} as used
-    from (select s.*, row_number() over (partition by s.name order by s.urgency desc, s.poll_at_ms) as place from ${heads}) as s
+    from (select ${COLUMNS}, row_number() over (partition by s.name order by s.urgency desc, s.poll_at_ms) as place from ${heads}) as s
     where place <= ${limit}`
 }
 

@@ -1,0 +1,71 @@
+/** Counts what a backlog of short jobs costs, and checks that its fast claim obeys the limits. */
+import { describe, expect, it, onTestFinished } from 'vitest'
+import { freshDatabase } from '#support/postgres'
+import { until } from '#support/wait'
+import { Process, times } from './growth.ts'
+
+const itemsOf = (count: number) => times(count, (input) => ({ input }))
+
+async function openDatabase(): Promise<string> {
+  const { url, drop } = await freshDatabase('migrated')
+  onTestFinished(drop)
+  return url
+}
+
+describe.each([
+  ['no limit', {}],
+  ['a limit', { concurrency: 20 }],
+  ['a limit per key', { key: (n: number) => `k${n % 200}`, concurrencyPerKey: 1 }],
+])('a backlog with %s', (_name, limits) => {
+  const JOBS = 600
+
+  it.each(['before', 'after'])('is cheap if the tables were analyzed %s its start', async (when) => {
+    await using process = new Process(await openDatabase())
+    const hf = process.open()
+    let done = 0
+    const job = hf.job('mail', (_n: number) => void done++, limits)
+    if (when === 'before') await process.pool.query('analyze')
+    await job.startMany(hf, itemsOf(JOBS))
+    if (when === 'after') await process.pool.query('analyze')
+    await hf.worker([job], { sagas: { concurrency: 20 } }).start()
+    await until(() => done === JOBS)
+    await hf.close()
+
+    const scanned = "select seq_tup_read from pg_stat_user_tables where relname = 'holdfast_saga_call'"
+    expect.soft(await process.statistic(scanned)).toBeLessThan(JOBS)
+    const looked = "select sum(idx_tup_read) from pg_stat_user_indexes where relname like 'holdfast_saga%'"
+    expect.soft((await process.statistic(looked)) / JOBS).toBeLessThan(JOBS / 3)
+    const claims = process.sent.filter((text) => text.includes('set begun = 1'))
+    const scheduled = claims.filter((text) => text.startsWith('update'))
+    expect(scheduled.length).toBeLessThan(claims.length / 2)
+  })
+})
+
+describe.each(['read committed', 'repeatable read'])('with the default isolation %s', (isolation) => {
+  it.each([
+    ['a limit', { concurrency: 3 }, 3],
+    ['a limit per key', { key: () => 'ada', concurrencyPerKey: 3 }, 3],
+  ])('workers that claim at the same time obey %s', async (_name, limits, most) => {
+    const url = new URL(await openDatabase())
+    url.searchParams.set('options', `-c default_transaction_isolation=${isolation.replace(' ', '\\ ')}`)
+    const processes = times(6, () => new Process(url.href, 3))
+    onTestFinished(async () => {
+      for (const process of processes) await process[Symbol.asyncDispose]()
+    })
+    let [done, inside, mostInside] = [0, 0, 0]
+    for (const [index, process] of processes.entries()) {
+      const hf = process.open()
+      async function work(_n: number): Promise<void> {
+        mostInside = Math.max(mostInside, ++inside)
+        await process.pool.query('select pg_sleep(0.01)')
+        inside--
+        done++
+      }
+      const job = hf.job('mail', work, limits)
+      await hf.worker([job], { sagas: { concurrency: 1, pollIntervalMs: 10 } }).start()
+      if (index === processes.length - 1) await job.startMany(hf, itemsOf(200))
+    }
+    await until(() => done === 200)
+    expect(mostInside).toBe(most)
+  })
+})
