@@ -255,7 +255,7 @@ it('finds the tables in another schema', async () => {
     'check_fence(db, lock("r", 1, "h"), **tables)',
     'step("s", "do", 1, "result", **tables)',
   ]) {
-    await expect(peer.commit(call, { tables: {} })).rejects.toMatchObject({ code: 'SCHEMA_REVISION' })
+    await expect(peer.commit(call, { tables: {} })).rejects.toMatchObject({ code: 'SCHEMA_VERSION_MISMATCH' })
     await peer.commit(call, { tables })
   }
   expect(await createOutbox(store).stats()).toMatchObject({ backlog: 1, later: 1 })

@@ -106,7 +106,7 @@ def test_refuses_tables_that_are_too_new():
         db.execute("update holdfast_schema set version = 99")
         migrate(db)
         db.execute("update holdfast_schema set readable_from = 99")
-        with raises("SCHEMA_REVISION"):
+        with raises("SCHEMA_VERSION_MISMATCH"):
             migrate(db)
 
 
@@ -127,7 +127,7 @@ def test_writes_nothing_to_tables_that_are_too_new(driver, tmp_path):
             lambda: handle(db, Event("t", "e", 1, "m"), print, consumer="c"),
             lambda: check_fence(db, SimpleNamespace(name="n", token=1, holder="h")),
         ):
-            with raises("SCHEMA_REVISION"):
+            with raises("SCHEMA_VERSION_MISMATCH"):
                 write()
         assert db.execute(f"select * from {prefix}holdfast_outbox").fetchall() == []
 

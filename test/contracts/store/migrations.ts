@@ -35,7 +35,7 @@ export function describeMigrations({ describe, it, expect }: TestKit, fixture: S
       expect([await need(1), await need(2), await need(3)]).toEqual(['newer', 'current', 'older'])
       await migrate(fixture.store, make(4, 4))
       expect(await need(2)).toBe('unreadable')
-      expect(await codeOf(migrate(fixture.store, make(2)))).toBe('SCHEMA_REVISION')
+      expect(await codeOf(migrate(fixture.store, make(2)))).toBe('SCHEMA_VERSION_MISMATCH')
     })
 
     it('rolls back a failed migration completely', async () => {
@@ -46,7 +46,7 @@ export function describeMigrations({ describe, it, expect }: TestKit, fixture: S
       }
       expect(await codeOf(migrate(fixture.store, [broken]))).toBe('STATEMENT_FAILED')
       expect(await codeOf(fixture.store.query(sql`select * from ${fixture.store.table('half')}`))).toBe(
-        'SCHEMA_REVISION',
+        'SCHEMA_VERSION_MISMATCH',
       )
     })
   })

@@ -23,7 +23,7 @@ _MESSAGES = {
     "TRANSACTION_STATE": "the transaction has ended",
     "CONSTRAINT_VIOLATED": "row violates a constraint",
     "STORE_UNAVAILABLE": "the database is unavailable, or the connection is closed",
-    "SCHEMA_REVISION": "a table of Holdfast does not exist; run your migrations, or pass `schema`",
+    "SCHEMA_VERSION_MISMATCH": "a table of Holdfast does not exist; run your migrations, or pass `schema`",
     "STATEMENT_FAILED": "the database rejected the statement",
 }
 
@@ -34,7 +34,7 @@ _POSTGRES: dict[str, str] = {**RULES["postgres"], **dict.fromkeys(["25P01", "3B0
 # Matches the start of the message, because sqlite3 does not expose result codes before Python 3.11.
 _SQLITE = {
     "STORE_BUSY": ("database is locked", "database table is locked"),
-    "SCHEMA_REVISION": ("no such table",),
+    "SCHEMA_VERSION_MISMATCH": ("no such table",),
     "TRANSACTION_STATE": ("no such savepoint",),
     "STORE_UNAVAILABLE": ("disk I/O", "database or disk", "database disk", "Cannot operate on a closed"),
 }

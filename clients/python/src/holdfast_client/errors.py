@@ -74,7 +74,7 @@ class UnsupportedError(HoldfastError):
 class MissingTablesError(HoldfastError):
     """Holdfast's tables do not exist, or have another schema version. Run your migrations."""
 
-    codes = ("SCHEMA_REVISION",)
+    codes = ("SCHEMA_VERSION_MISMATCH",)
 
 
 class TransactionStateError(HoldfastError):

@@ -202,7 +202,7 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    * The first migration grants nothing to other roles, even under default privileges. For your
    * own migration tool, use `migrationSql` from `holdfast/admin`.
    *
-   * @throws SCHEMA_REVISION if the tables are too new for this version
+   * @throws SCHEMA_VERSION_MISMATCH if the tables are too new for this version
    * @example
    * ```ts
    * await hf.migrate()

@@ -185,7 +185,7 @@ export class WorkerRun {
   /** Housekeeping must not keep a drain from its work. The drain itself reports a wrong schema version. */
   #tolerate<T>(work: Promise<T>, signal: AbortSignal): Promise<T | undefined> {
     return work.catch((error: unknown) => {
-      if (!signal.aborted && !isHoldfastError(error, 'SCHEMA_REVISION'))
+      if (!signal.aborted && !isHoldfastError(error, 'SCHEMA_VERSION_MISMATCH'))
         this.#owner.log.warn('could not delete expired rows or record the history', { error })
       return undefined
     })
@@ -205,7 +205,7 @@ export class WorkerRun {
       if (leftMs <= 0) break
       const late = anySignal(AbortSignal.timeout(Math.ceil(leftMs)), signal)
       const progress = await orAbort(this.#progressIfIdle(), late).catch((error: unknown) => {
-        if (isPermanent(error) || isHoldfastError(error, 'SCHEMA_REVISION')) throw error
+        if (isPermanent(error) || isHoldfastError(error, 'SCHEMA_VERSION_MISMATCH')) throw error
         return undefined // the parts log that the database is unavailable
       })
       if (progress === undefined) quiet = undefined

@@ -47,7 +47,7 @@ export interface Worker {
    * cannot see into an external broker, so it waits until no event has arrived for `idleMs`.
    *
    * @returns false if due work is left after `timeoutMs`. That work waits for the next worker.
-   * @throws SCHEMA_REVISION if the tables are missing, or the error with which a part has failed
+   * @throws SCHEMA_VERSION_MISMATCH if the tables are missing, or the error with which a part has failed
    * @example
    * ```ts
    * await checkout.start(hf, order)

@@ -69,7 +69,7 @@ const CONNECT_MS = 8_000
  * unless `isNamed` says that the command's own output does.
  * @throws CliError if the address is invalid or the driver is missing
  * @throws CliError if the SQLite file does not exist, unless `create` is set
- * @throws SCHEMA_REVISION if tables are too old or too new for this version, unless `anyVersion` is set
+ * @throws SCHEMA_VERSION_MISMATCH if tables are too old or too new for this version, unless `anyVersion` is set
  */
 export async function withStore<T>(
   invocation: Invocation,
@@ -115,7 +115,7 @@ export async function checkStore(
   if (!anyVersion)
     await requireSchema(opened.store).catch((error: unknown) => {
       // Some commands work without tables, or wait for them.
-      if (!isHoldfastError(error, 'SCHEMA_REVISION') || error.details.found !== 0) throw error
+      if (!isHoldfastError(error, 'SCHEMA_VERSION_MISMATCH') || error.details.found !== 0) throw error
     })
   return opened
 }

@@ -44,7 +44,14 @@ describe.each(inThisRun(storeKinds))('lifetimes on %s', (kind) => {
     await kept.start(hf, undefined)
     await hf.worker([pay, kept, orders.consumer('bank', { paid }, days(90))]).drain()
     expect(headers).not.toContain('holdfast-retention')
-    const tables = ['idempotency_record', 'queue_message', 'saga', 'saga_call', 'saga_signal', 'saga_flow']
+    const tables = [
+      'idempotency_record',
+      'queue_message',
+      'saga',
+      'saga_call',
+      'saga_signal',
+      'saga_rate_window',
+    ]
     const counts = () => Promise.all(tables.map((table) => count(db, table)))
     const stranger = strangerOf(db)
     await advance(stranger, 89 * DAY_MS)

@@ -105,7 +105,8 @@ export function citusStores<Tx>(
     if (isMigrating || keyType === undefined) keyType = await readKeyType(coordinator, resolved.table)
     if (isMigrating) await pinRanges(coordinator, resolved)
     const ranges = await readRanges(coordinator, resolved.schema)
-    if (ranges.length === 0) throw new HoldfastError('SCHEMA_REVISION', { found: 0, needed: SCHEMA_VERSION })
+    if (ranges.length === 0)
+      throw new HoldfastError('SCHEMA_VERSION_MISMATCH', { found: 0, needed: SCHEMA_VERSION })
     if (last !== undefined && isDeepStrictEqual(ranges, last.ranges)) return last.layout
     const stores: Record<string, AnyStore> = {}
     for (const range of ranges) {

@@ -108,7 +108,7 @@ async function examine(
 
 function isGone(error: unknown): boolean {
   const noDatabase = ((error as Error).cause as { code?: unknown } | undefined)?.code === '3D000'
-  return noDatabase || isHoldfastError(error, 'SCHEMA_REVISION')
+  return noDatabase || isHoldfastError(error, 'SCHEMA_VERSION_MISMATCH')
 }
 
 /** The facts `home` and `name` also have a store's name as their value. */

@@ -160,7 +160,7 @@ export function createShardsWorker(set: StoreSet, options: WorkerOptions | undef
         orAbort(set.verify(member), late)
           .then(() => workerOf(member).drain(limits))
           .catch((error: unknown) => {
-            if (isPermanent(error) || isHoldfastError(error, 'SCHEMA_REVISION')) failures.push(error)
+            if (isPermanent(error) || isHoldfastError(error, 'SCHEMA_VERSION_MISMATCH')) failures.push(error)
             if (!signal?.aborted)
               member.internals.log.warn('could not drain a store', { store: member.name, error })
             return false

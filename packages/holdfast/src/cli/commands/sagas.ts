@@ -176,7 +176,7 @@ const NAME_EFFECTS = {
 } as const
 
 const skipStepCommand: Command = {
-  name: 'sagas skip-step',
+  name: 'sagas skip',
   summary: 'mark a failing call as done, and resume its saga',
   description: `The step, compensation or confirm does not run again, so do its work by hand first.
 To correct the result of a skipped step, skip it again.`,
@@ -188,9 +188,7 @@ To correct the result of a skipped step, skip it again.`,
     step: { type: 'string', value: 'STEP', summary: 'the call to skip or correct, if there are several' },
     'accept-repeat': ACCEPT_REPEAT,
   },
-  examples: [
-    { line: 'holdfast sagas skip-step order-17', does: 'resume after you have made the refund by hand' },
-  ],
+  examples: [{ line: 'holdfast sagas skip order-17', does: 'resume after you have made the refund by hand' }],
   run: (invocation) => {
     const text = textValue(invocation, 'result')
     const result = text === undefined ? undefined : parseJson(text)
@@ -204,13 +202,13 @@ To correct the result of a skipped step, skip it again.`,
 }
 
 const forceCompensateCommand: Command = {
-  name: 'sagas force-compensate',
+  name: 'sagas compensate',
   summary: 'compensate a stuck saga, even if it has passed its pivot',
   description: 'The pivot and later steps have no compensation, so they keep their effects.',
   positionals: ['ID'],
   options: { ...STORE_OPTIONS, 'dry-run': NAME_EFFECTS },
   examples: [
-    { line: 'holdfast sagas force-compensate order-17', does: 'reverse all steps that have a compensation' },
+    { line: 'holdfast sagas compensate order-17', does: 'reverse all steps that have a compensation' },
   ],
   run: (invocation) => actOnOneSaga(invocation, { action: 'sagas.compensate' }, 'compensation requested'),
 }

@@ -43,7 +43,7 @@ export const STORED_TIMES: Readonly<Record<string, StoredTimes>> = {
   saga_signal: { key: ['saga_id', 'name'], past: ['sent_at_ms'] },
   saga_schedule: { key: ['name'], past: ['last_tick_ms', 'requested_at_ms'] },
   saga_request: { key: ['request_id'], past: ['requested_at_ms'] },
-  saga_flow: { key: ['flow_key'], past: ['window_at_ms'] },
+  saga_rate_window: { key: ['flow_key'], past: ['window_at_ms'] },
   replica_record: { key: ['collection', 'record_key'], past: ['changed_at_ms'] },
   replica_member: { key: ['replica'], past: ['heard_at_ms', 'pulled_at_ms', 'has_ours_at_ms'] },
   replica_conflict: { key: ['id'], past: ['at_ms'] },
@@ -69,7 +69,7 @@ export async function findFutureRows(store: Store): Promise<DoctorFinding[]> {
     } catch (error) {
       if (!isHoldfastError(error)) throw error
       // Another check reports missing tables.
-      if (error.code !== 'SCHEMA_REVISION')
+      if (error.code !== 'SCHEMA_VERSION_MISMATCH')
         findings.push(note(CHECK, `could not check the times in ${name}`, error.message))
     }
   }

@@ -23,7 +23,7 @@ export async function judgeIdentity({ shard }: OpenedStore): Promise<DoctorFindi
         ),
       ]
     // judgeSchema reports missing tables.
-    if (!isHoldfastError(error, 'SCHEMA_REVISION')) throw error
+    if (!isHoldfastError(error, 'SCHEMA_VERSION_MISMATCH')) throw error
   }
   return []
 }

@@ -9,7 +9,7 @@ export async function readSagaFacts(store: Store): Promise<SagaFacts | undefined
   try {
     return { ...(await readInFlight(store)), unsettled: await readUnsettled(store) }
   } catch (error) {
-    if ((error as { code?: string }).code === 'SCHEMA_REVISION') return undefined
+    if ((error as { code?: string }).code === 'SCHEMA_VERSION_MISMATCH') return undefined
     throw error
   }
 }
@@ -24,7 +24,7 @@ export function judgeSagas(facts: SagaFacts | undefined): DoctorFinding[] {
       warning(
         'sagas-stuck',
         `${stuck} ${stuck === 1 ? 'saga is' : 'sagas are'} stuck, the oldest is "${first.id}": ${first.why}`,
-        'see "holdfast sagas list --state stuck"; fix the cause, then use "holdfast sagas retry", skip-step or force-compensate',
+        'see "holdfast sagas list --state stuck"; fix the cause, then use "holdfast sagas retry", "skip" or "compensate"',
       ),
     )
   }

@@ -30,7 +30,7 @@ export async function judgeSequences(store: Store): Promise<DoctorFinding[]> {
         ),
       )
     } catch (error) {
-      if (isHoldfastError(error, 'SCHEMA_REVISION')) return [] // another check reports missing tables
+      if (isHoldfastError(error, 'SCHEMA_VERSION_MISMATCH')) return [] // another check reports missing tables
       if (!isHoldfastError(error, 'STATEMENT_FAILED')) throw error
       return [
         note(

@@ -209,7 +209,7 @@ const storeErrors = {
       'The application continued after a failed statement or versioned update, or the rollback of a nested transaction failed.',
     remedy: 'If a statement may fail, wrap it in `tx.transaction()`.',
   },
-  SCHEMA_REVISION: {
+  SCHEMA_VERSION_MISMATCH: {
     outcome: 'not-applied',
     message: ({
       table,
@@ -699,7 +699,7 @@ const sagaErrors = {
     message: (d: { readonly maxCalls: number }) =>
       `the saga has reached the limit of ${d.maxCalls} calls; divide its work among child sagas`,
     cause: 'The saga has made too many calls. It is stuck.',
-    remedy: 'Run `holdfast sagas force-compensate`, and divide the work among child sagas.',
+    remedy: 'Run `holdfast sagas compensate`, and divide the work among child sagas.',
   },
   SAGA_STEP_FAILED: {
     outcome: 'unknown',

@@ -82,7 +82,7 @@ export interface Broker extends AsyncDisposable {
    * Limit: settles within the adapter's `publishTimeoutMs`, even if the broker is unreachable.
    * @throws the signal's reason if the signal is aborted before anything was sent
    * @throws an error with the outcome `not-applied`: BROKER_UNAVAILABLE, STALE_FENCE if another relay has
-   * taken over, or an error that only an operator can fix, such as SCHEMA_REVISION
+   * taken over, or an error that only an operator can fix, such as SCHEMA_VERSION_MISMATCH
    */
   publish(
     batch: readonly Message[],

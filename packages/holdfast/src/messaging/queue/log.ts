@@ -104,7 +104,7 @@ const REGISTER_MS = 300_000
 
 /**
  * Returns the id of a group. Creates the group if it does not exist.
- * @throws CONFIG_INVALID if the group has a different number of partitions; SCHEMA_REVISION
+ * @throws CONFIG_INVALID if the group has a different number of partitions; SCHEMA_VERSION_MISMATCH
  */
 export async function registerGroup(store: Store, wanted: NewGroup, signal: AbortSignal): Promise<bigint> {
   const find = sql`select id, partitions from ${store.table('queue_group')} where topic = ${wanted.topic} and group_name = ${wanted.group}`

@@ -137,7 +137,7 @@ function asRejection(error: unknown, signal: AbortSignal): unknown {
   if (signal.aborted && error === signal.reason) return error
   if (
     isPermanent(error) ||
-    isHoldfastError(error, 'SCHEMA_REVISION') ||
+    isHoldfastError(error, 'SCHEMA_VERSION_MISMATCH') ||
     isHoldfastError(error, 'STALE_FENCE')
   )
     return error

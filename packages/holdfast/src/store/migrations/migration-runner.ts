@@ -51,7 +51,7 @@ const OPTIONS = {
  * Many processes can call this concurrently: one migrates, and the others wait for it. This is the only
  * function that needs the privilege to create tables. It accepts tables of a newer version if they are
  * compatible.
- * @throws SCHEMA_REVISION if the tables are too new for this code
+ * @throws SCHEMA_VERSION_MISMATCH if the tables are too new for this code
  */
 export async function migrate(
   store: Store,
@@ -89,7 +89,7 @@ export async function migrate(
 
 /**
  * Returns the steps that `migrate` would run. Changes nothing.
- * @throws SCHEMA_REVISION if the tables are too new for this code
+ * @throws SCHEMA_VERSION_MISMATCH if the tables are too new for this code
  */
 export async function pendingSteps(store: Store, migrations: readonly Migration[]): Promise<PendingStep[]> {
   const stored = await findSchemaVersion(store, migrations.length)

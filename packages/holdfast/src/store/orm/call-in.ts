@@ -86,7 +86,8 @@ function withSchemaCheck<T>(body: Body<Transaction, T>): Body<Transaction, T> {
     const checked = runSteps(checkSchemaVersion(tx))
     if (!(checked instanceof Promise)) return body(tx)
     checked.catch(
-      (error: unknown) => isHoldfastError(error, 'SCHEMA_REVISION') && tx instanceof Scope && tx.doom(error),
+      (error: unknown) =>
+        isHoldfastError(error, 'SCHEMA_VERSION_MISMATCH') && tx instanceof Scope && tx.doom(error),
     )
     const running = body(tx)
     return Promise.allSettled([running]).then(([call]) =>

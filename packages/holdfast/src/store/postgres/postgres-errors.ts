@@ -161,7 +161,7 @@ export function translatePostgresError(error: unknown, phase: RequestPhase): unk
     // Accept any quotation marks around the table name, because they depend on the server's language.
     const missing = new RegExp(`[^\\w$]${TABLE_PREFIX}(\\w+)[^\\w\\s.]`).exec(error.message)?.[1]
     if (missing !== undefined)
-      return new HoldfastError('SCHEMA_REVISION', { table: missing, found: 0 }, { cause: error })
+      return new HoldfastError('SCHEMA_VERSION_MISMATCH', { table: missing, found: 0 }, { cause: error })
   }
   const make = code === undefined ? undefined : (TABLE[code] ?? TABLE[code.slice(0, 2)])
   return (

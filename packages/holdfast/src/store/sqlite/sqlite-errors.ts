@@ -115,7 +115,7 @@ export function translateSqliteError(error: unknown): unknown {
   const missing = /no such table: (?:main\.)?(.+)$/.exec(cause.message)?.[1]
   if (missing?.startsWith(TABLE_PREFIX)) {
     return new HoldfastError(
-      'SCHEMA_REVISION',
+      'SCHEMA_VERSION_MISMATCH',
       { table: missing.slice(TABLE_PREFIX.length), found: 0 },
       { cause },
     )

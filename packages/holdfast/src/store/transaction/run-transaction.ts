@@ -94,7 +94,8 @@ async function checkSchemaFirst(
   } catch (error) {
     // The role of such a transaction may also lack the right to read the version.
     const isRefused =
-      isHoldfastError(error) && ['SCHEMA_REVISION', 'UNSUPPORTED', 'STATEMENT_FAILED'].includes(error.code)
+      isHoldfastError(error) &&
+      ['SCHEMA_VERSION_MISMATCH', 'UNSUPPORTED', 'STATEMENT_FAILED'].includes(error.code)
     if (!mayLackTables || !isRefused) throw error
     context.store.schemaCheck.state = 'failed'
   }

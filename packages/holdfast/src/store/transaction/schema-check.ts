@@ -25,7 +25,7 @@ export interface SchemaVersion {
   readonly problem?: string
 }
 
-/** @throws SCHEMA_REVISION if the tables are missing, too old, or too new for this code */
+/** @throws SCHEMA_VERSION_MISMATCH if the tables are missing, too old, or too new for this code */
 export function* checkSchemaVersion(tx: Transaction): Steps<void> {
   const { schemaCheck, dialect, table } = tx.store
   try {
@@ -35,7 +35,7 @@ export function* checkSchemaVersion(tx: Transaction): Steps<void> {
     if (stored.state !== 'current' && stored.state !== 'newer') throw schemaError(stored)
     schemaCheck.state = 'passed'
   } catch (error) {
-    if (isHoldfastError(error, 'SCHEMA_REVISION') || isHoldfastError(error, 'UNSUPPORTED'))
+    if (isHoldfastError(error, 'SCHEMA_VERSION_MISMATCH') || isHoldfastError(error, 'UNSUPPORTED'))
       schemaCheck.state = 'failed'
     throw error
   }
@@ -75,14 +75,14 @@ export function findSchemaVersion(store: Store, needed = SCHEMA_VERSION): Promis
   return store
     .transaction(async (tx) => runSteps(readSchemaVersion(tx, needed)), { readOnly: true })
     .catch((error: unknown) => {
-      if (isHoldfastError(error, 'SCHEMA_REVISION')) return { found: 0, needed, state: 'missing' }
+      if (isHoldfastError(error, 'SCHEMA_VERSION_MISMATCH')) return { found: 0, needed, state: 'missing' }
       throw error
     })
 }
 
 export function schemaError({ found, needed, problem }: SchemaVersion): HoldfastError {
   if (problem !== undefined) return new HoldfastError('UNSUPPORTED', { reason: problem })
-  return new HoldfastError('SCHEMA_REVISION', { found, needed })
+  return new HoldfastError('SCHEMA_VERSION_MISMATCH', { found, needed })
 }
 
 /** Older code can use newer tables if it needs version `readableFrom` or later. */

@@ -14,7 +14,7 @@ export interface LogIdentity {
 
 /**
  * @throws TWO_PHASE_SETUP if the log is an SQLite store that can lose a commit
- * @throws SCHEMA_REVISION if the tables are missing
+ * @throws SCHEMA_VERSION_MISMATCH if the tables are missing
  */
 export async function openLog(store: Store, name: string): Promise<LogIdentity> {
   const { weakDurabilityQuery } = store.dialect
@@ -40,7 +40,7 @@ export async function checkCanPrepare(name: string, store: Store): Promise<boole
     const limits = { timeoutMs: CHECK_TIMEOUT_MS }
     obstacles = await store.prepared.obstacles(limits)
     await requireSchema(store, limits).catch((error: unknown) => {
-      if (!isHoldfastError(error, 'SCHEMA_REVISION') || error.details.found !== 0) throw error
+      if (!isHoldfastError(error, 'SCHEMA_VERSION_MISMATCH') || error.details.found !== 0) throw error
       obstacles.push(
         'its database lacks the tables of Holdfast: call migrate() or run "holdfast migrate" on it',
       )

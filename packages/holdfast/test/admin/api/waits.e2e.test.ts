@@ -135,8 +135,6 @@ it('offers every read and action in the studio and on the command line', async (
   expect(Object.keys(createAdmin(hf)).sort()).toEqual([...READS, 'run', 'plan', 'act'].sort())
   const renamed: Record<string, string> = {
     'data.erase': 'erase',
-    'sagas.skip': 'sagas skip-step',
-    'sagas.compensate': 'sagas force-compensate',
   }
   const commands = Object.values(commandSections).flatMap((section) => section.map(({ name }) => name))
   expect(commands).toEqual(

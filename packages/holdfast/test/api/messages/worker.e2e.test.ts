@@ -68,9 +68,9 @@ describe.each(storeKinds)('a worker on %s', (kind) => {
   it('waits for missing tables after start, but not in drain', async () => {
     const { hf, orders } = openShop(await emptyAddress(kind))
     const worker = hf.worker([orders.consumer('c', { placed() {} })])
-    await expect(worker.drain()).rejects.toMatchObject({ code: 'SCHEMA_REVISION' })
+    await expect(worker.drain()).rejects.toMatchObject({ code: 'SCHEMA_VERSION_MISMATCH' })
     const started = worker.start()
-    await until(() => worker.health().lastError?.startsWith('SCHEMA_REVISION'))
+    await until(() => worker.health().lastError?.startsWith('SCHEMA_VERSION_MISMATCH'))
     await hf.migrate()
     await started
     expect(Object.keys(worker.health().parts)).toEqual(['worker', 'relay', 'consumer:orders/c'])

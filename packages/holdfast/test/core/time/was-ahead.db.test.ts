@@ -107,7 +107,7 @@ describe.each(inThisRun(storeKinds))('after a clock was ahead, on %s', (kind) =>
     await using _runner = await startRunner(store, [limited])
     await limited.start(store, undefined)
     await untilEnded(1)
-    await misdate('saga_flow', 'window_at_ms')
+    await misdate('saga_rate_window', 'window_at_ms')
     await limited.start(store, undefined)
     await untilEnded(2)
   })

@@ -157,7 +157,7 @@ it('is live but not working until its tables exist, and not live after a part ha
   const health = (await create([Billing], HoldfastModule.forRoot({ hf }))).get(HoldfastHealthIndicator)
   await expect
     .poll(() => health.isWorking().holdfast)
-    .toMatchObject({ status: 'down', lastError: expect.stringContaining('SCHEMA_REVISION') })
+    .toMatchObject({ status: 'down', lastError: expect.stringContaining('SCHEMA_VERSION_MISMATCH') })
   expect(health.isLive('events')).toMatchObject({ events: { status: 'up' } })
   await hf.migrate()
   await expect.poll(() => health.isWorking().holdfast?.status).toBe('up')

@@ -177,13 +177,13 @@ describe.each(Object.entries(queueDatabases))('store queue on %s', (kind, make) 
       () => {},
     )
     await store.execute(sql`drop table ${store.table('queue_pending')}`)
-    await expect(subscription.done).rejects.toMatchObject({ code: 'SCHEMA_REVISION' })
+    await expect(subscription.done).rejects.toMatchObject({ code: 'SCHEMA_VERSION_MISMATCH' })
   })
 
-  it('throws SCHEMA_REVISION on first use if tables are missing', async () => {
+  it('throws SCHEMA_VERSION_MISMATCH on first use if tables are missing', async () => {
     await store.execute(sql`drop table ${store.table('queue_head')}`)
     await expect(open().publish([message('1')], { signal })).rejects.toMatchObject({
-      code: 'SCHEMA_REVISION',
+      code: 'SCHEMA_VERSION_MISMATCH',
     })
   })
 

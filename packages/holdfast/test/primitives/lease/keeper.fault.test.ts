@@ -285,7 +285,7 @@ it('starts to hold leases as soon as the tables exist', async () => {
   const onGained = ({ name }: HeldLease) => void gained.push(name)
   const keeper = keepLeases(store, { scope: 's', names: ['n'], log, onGained })
   await until(() => warnings.length > 0)
-  expect(warnings[0]).toMatchObject({ err: { code: 'SCHEMA_REVISION' } })
+  expect(warnings[0]).toMatchObject({ err: { code: 'SCHEMA_VERSION_MISMATCH' } })
   await migrate(store, migrations)
   await until(() => gained.length === 1)
   await keeper.stop()

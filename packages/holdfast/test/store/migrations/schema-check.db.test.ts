@@ -8,7 +8,7 @@ import { freshPool } from '#support/postgres'
 import { inThisRun, storeKinds } from '#support/stores'
 
 const ORDERS = { events: { paid: v.string() }, key: (id: string) => id }
-const REFUSED = { code: 'SCHEMA_REVISION', details: { found: 2, needed: 1 } }
+const REFUSED = { code: 'SCHEMA_VERSION_MISMATCH', details: { found: 2, needed: 1 } }
 
 it.each(inThisRun(storeKinds))('refuses every write to tables that are too new on %s', async (kind) => {
   await using db = await freshHoldfast(kind)

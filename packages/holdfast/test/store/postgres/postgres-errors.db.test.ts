@@ -188,7 +188,7 @@ const CASES: readonly Case[] = [
   [
     '42P01 of our table',
     () => store.query(sql`select * from ${store.table('outbox')}`),
-    { code: 'SCHEMA_REVISION', details: { table: 'outbox', found: 0 } },
+    { code: 'SCHEMA_VERSION_MISMATCH', details: { table: 'outbox', found: 0 } },
   ],
   [
     '42P01',
@@ -244,7 +244,7 @@ describe('the error table of PostgreSQL', () => {
         Object.assign(new Error(message), { code: '42P01', severity: 'ERROR' }),
         'statement',
       )
-    const ours = { code: 'SCHEMA_REVISION', details: { table: 'outbox' } }
+    const ours = { code: 'SCHEMA_VERSION_MISMATCH', details: { table: 'outbox' } }
     expect(missing('relation "holdfast_outbox" does not exist')).toMatchObject(ours)
     expect(missing('relation "my.holdfast_outbox" does not exist')).toMatchObject(ours)
     expect(missing('Relation »holdfast_outbox« existiert nicht')).toMatchObject(ours)

@@ -97,7 +97,7 @@ it('suggests "holdfast migrate" if the tables are missing', async () => {
   await using database = await freshPool()
   const log = postgres(database.pool)
   await expect(twoPhaseOn(log, { participants: { log } }).check()).rejects.toMatchObject({
-    code: 'SCHEMA_REVISION',
+    code: 'SCHEMA_VERSION_MISMATCH',
     message: expect.stringMatching(/holdfast migrate/),
   })
 })

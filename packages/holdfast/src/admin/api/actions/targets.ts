@@ -281,7 +281,7 @@ async function selectRows<Row extends PositionedRow>(
     const { scan, note } = await applySearch(reader, await scanOf(reader))
     return { rows: await readRows<Row>(reader, { ...scan, isOldestFirst: true }, columns, page), note }
   })
-  if (found === null) throw new HoldfastError('SCHEMA_REVISION', { found: 0 })
+  if (found === null) throw new HoldfastError('SCHEMA_VERSION_MISMATCH', { found: 0 })
   return found
 }
 

@@ -51,7 +51,7 @@ export function createContext(store: Store, options: ResolvedAdmin): Context {
           }, limits),
         )
       } catch (error) {
-        if (!isInstalled && isHoldfastError(error, 'SCHEMA_REVISION')) return null
+        if (!isInstalled && isHoldfastError(error, 'SCHEMA_VERSION_MISMATCH')) return null
         throw error
       }
     },

@@ -40,7 +40,7 @@ export interface Status {
   readonly sagas: SagasInFlight | undefined
 }
 
-/** @throws SCHEMA_REVISION if none of the tables exists */
+/** @throws SCHEMA_VERSION_MISMATCH if none of the tables exists */
 export async function readStatus(store: Store): Promise<Status> {
   let missing: unknown
   let found = false
@@ -51,7 +51,7 @@ export async function readStatus(store: Store): Promise<Status> {
       found = true
       return rows
     } catch (error) {
-      if ((error as { code?: string }).code !== 'SCHEMA_REVISION') throw error
+      if ((error as { code?: string }).code !== 'SCHEMA_VERSION_MISMATCH') throw error
       missing ??= error
       return []
     }

@@ -234,7 +234,7 @@ function queueOf(row: LockRow | undefined, elapsedMs = 0): Entry[] {
 function isNonRetryable(error: unknown): error is Error {
   if (isHoldfastError(error, 'STATEMENT_FAILED')) return error.details.sqlState !== '25006'
   if (!isHoldfastError(error, 'STORE_UNAVAILABLE'))
-    return isHoldfastError(error, 'SCHEMA_REVISION') || isHoldfastError(error, 'CONSTRAINT_VIOLATED')
+    return isHoldfastError(error, 'SCHEMA_VERSION_MISMATCH') || isHoldfastError(error, 'CONSTRAINT_VIOLATED')
   const { code, message } = (error.cause ?? {}) as { code?: unknown; message?: unknown }
   return NON_RETRYABLE_CODE.test(String(code)) || NON_RETRYABLE_MESSAGE.test(String(message))
 }

@@ -1,4 +1,4 @@
-/** The windows of rate limits. `saga_flow` has one row per definition and key. */
+/** The windows of rate limits. `saga_rate_window` has one row per definition and key. */
 import { CLOCK_TOLERANCE_MS } from '../../../core/time/clock-tolerance.ts'
 import type { Expiry } from '../../../primitives/worker/expiry.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
@@ -10,7 +10,7 @@ type Rate = NonNullable<ResolvedSagaOptions['rate']>
 /** Returns the SQL for the number of sagas that have begun in the current window of a key. */
 export function begunInWindow(store: Store, name: string, rate: Rate | undefined, key: Sql): Sql {
   if (rate === undefined) return sql`0`
-  return sql`coalesce((select f.used from ${store.table('saga_flow')} as f
+  return sql`coalesce((select f.used from ${store.table('saga_rate_window')} as f
     where f.flow_key = ${`${name}\n`} || coalesce(${key}, '') and ${isCurrent(store, rate)}), 0)`
 }
 
@@ -29,7 +29,7 @@ export async function countBegun(
   )
   const current = isCurrent(tx.store, rate)
   await tx.execute(
-    sql`insert into ${table('saga_flow')} as f (flow_key, window_at_ms, window_ms, used)
+    sql`insert into ${table('saga_rate_window')} as f (flow_key, window_at_ms, window_ms, used)
       select g.flow_key, ${dialect.nowMs}, cast(${Math.ceil(rate.perMs)} as bigint), count(*) from ${rows} where 1 = 1 group by g.flow_key
       on conflict (flow_key) do update set window_ms = excluded.window_ms, (window_at_ms, used) = (select
         case when is_current then f.window_at_ms else excluded.window_at_ms end,
@@ -43,7 +43,7 @@ function isCurrent({ dialect }: Store, { perMs }: Rate): Sql {
 }
 
 export const windowExpiry: Expiry = {
-  table: 'saga_flow',
+  table: 'saga_rate_window',
   key: 'flow_key',
   order: 'window_at_ms + window_ms',
   afterMs: 0,

@@ -412,13 +412,25 @@ create index "holdfast_saga_signal_unread" on "holdfast_saga_signal" (unread_in,
 create table "holdfast_saga_schedule" (name text primary key, last_tick_ms bigint not null, cron text not null, timezone text not null, saga_name text not null default '', runners text not null default '[]', run_id text, requested_at_ms bigint);
 create table "holdfast_saga_runner" (name text not null, owner text not null, primary key (name, owner));
 create index "holdfast_saga_runner_owner" on "holdfast_saga_runner" (owner);
-create table "holdfast_saga_flow" (flow_key text primary key, window_at_ms bigint not null, window_ms bigint not null, used integer not null);
-create index "holdfast_saga_flow_expiry" on "holdfast_saga_flow" ((window_at_ms + window_ms));
+create table "holdfast_saga_rate_window" (flow_key text primary key, window_at_ms bigint not null, window_ms bigint not null, used integer not null);
+create index "holdfast_saga_rate_window_expiry" on "holdfast_saga_rate_window" ((window_at_ms + window_ms));
 create function "holdfast_saga_assert" (held bigint, written bigint) returns integer language plpgsql as $holdfast$
 begin
   if held = 0 then raise 'the saga belongs to another runner now' using errcode = '55H01'; end if;
   if written = 0 then raise 'another attempt has finished the step' using errcode = '55H02'; end if;
   return 1;
+end $holdfast$;
+create function "holdfast_saga_lock_limits" (saga_name text, lock_id bigint) returns text[]
+language plpgsql as $holdfast$
+begin
+  if current_setting('transaction_isolation') <> 'read committed' then
+    return null;
+  end if;
+  perform pg_advisory_xact_lock(lock_id);
+  return array(
+    select flow_key from "holdfast_saga"
+    where name = saga_name and flow_key is not null and held_epoch is not null
+  );
 end $holdfast$;
 create table "holdfast_saga_request" (
   number bigint not null default (date_part('epoch', clock_timestamp()) * 1000000)::bigint,

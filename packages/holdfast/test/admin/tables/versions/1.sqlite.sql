@@ -292,9 +292,9 @@ create table if not exists "holdfast_saga_runner" (name text not null, owner tex
 --> statement-breakpoint
 create index if not exists "holdfast_saga_runner_owner" on "holdfast_saga_runner" (owner);
 --> statement-breakpoint
-create table if not exists "holdfast_saga_flow" (flow_key text primary key, window_at_ms integer not null, window_ms integer not null, used integer not null) without rowid;
+create table if not exists "holdfast_saga_rate_window" (flow_key text primary key, window_at_ms integer not null, window_ms integer not null, used integer not null) without rowid;
 --> statement-breakpoint
-create index if not exists "holdfast_saga_flow_expiry" on "holdfast_saga_flow" ((window_at_ms + window_ms));
+create index if not exists "holdfast_saga_rate_window_expiry" on "holdfast_saga_rate_window" ((window_at_ms + window_ms));
 --> statement-breakpoint
 create table if not exists "holdfast_saga_request" (
   number integer primary key,

@@ -60,7 +60,7 @@ describe.each(storeKinds)('a relay on %s', (kind) => {
     await open(kind, false)
     const { log, lines } = logger()
     const relay = start({ log })
-    await until(() => relay.health().lastError?.includes('SCHEMA_REVISION') ?? false)
+    await until(() => relay.health().lastError?.includes('SCHEMA_VERSION_MISMATCH') ?? false)
     expect(relay.health()).toMatchObject({ state: 'starting', lastSuccess: undefined })
     await migrate(store, migrations)
     await publish(1)
