@@ -18,12 +18,14 @@ import type { Store, Transaction } from '../../store/store.ts'
 /** A read from the very beginning finds rows that were put back by hand. It runs at the start, and this often. */
 export const FULL_CHECK_MS = 600_000
 
-export const INDEX_SCANS_ONLY =
-  'language plpgsql set enable_seqscan = off set enable_bitmapscan = off set plan_cache_mode = force_generic_plan set jit = off'
+export const INDEX_SCANS_ONLY = `language plpgsql
+set enable_seqscan = off set enable_bitmapscan = off
+set plan_cache_mode = force_generic_plan set jit = off`
 
 /** A text that changes if the server restarts or fails over, or if the relation is recreated or emptied. */
 export function eraOf(relation: string): string {
-  return `date_part('epoch', pg_postmaster_start_time())::numeric || ' ' || pg_relation_filepath(${literal(relation)}::regclass)`
+  return `date_part('epoch', pg_postmaster_start_time())::numeric
+      || ' ' || pg_relation_filepath(${literal(relation)}::regclass)`
 }
 
 export const floorTables: Ddl = ({ table, nameOf }, { dialect }) => {
@@ -35,45 +37,94 @@ export const floorTables: Ddl = ({ table, nameOf }, { dialect }) => {
     'array_fill(0::bigint, array[16])',
   ]
   const latest = `select * from ${floor} where name = outbox_name order by version desc limit 1`
-  const read = `begin
-  return coalesce((select floors from (${latest}) as f where era = ${era} and drawn <= ${drawn}), ${zeros});
+  const lastDrawn = `begin
+  return coalesce(pg_catalog.pg_sequence_last_value(${literal(sequence)}), 0);
 end`
-  const raise = `declare old record; new record; last_drawn bigint; open_writers text[]; highest bigint;
+  const read = `begin
+  return coalesce((
+    select floors
+    from (${latest}) as f
+    where era = ${era}
+      and drawn <= ${drawn}
+  ), ${zeros});
+end`
+  const raise = `declare
+  old record;
+  new record;
+  last_drawn bigint;
+  open_writers text[];
+  highest bigint;
 begin
-  if not pg_try_advisory_xact_lock(hashtextextended(${literal(floor)} || outbox_name, 0)) then return false; end if;
+  if not pg_try_advisory_xact_lock(hashtextextended(${literal(floor)} || outbox_name, 0)) then
+    return false;
+  end if;
   ${latest} into old;
   last_drawn := ${drawn};
   perform set_config('synchronous_commit', 'off', true);
-  if old.era is distinct from ${era} or old.drawn > last_drawn then
+  if old.era is distinct from ${era}
+    or old.drawn > last_drawn
+  then
     delete from ${floor} where name = outbox_name;
-    insert into ${floor} values (outbox_name, coalesce(old.version + 1, 0), ${era}, ${zeros}, 0, 0, '{}') on conflict (name, version) do nothing;
+    insert into ${floor} values (
+      outbox_name, coalesce(old.version + 1, 0),
+      ${era},
+      ${zeros}, 0, 0, '{}'
+    ) on conflict (name, version) do nothing;
     return false;
   end if;
-  if last_drawn = all(old.floors) and not is_full then return true; end if;
+  if last_drawn = all(old.floors) and not is_full then
+    return true;
+  end if;
   new := old;
-  open_writers := array(select case when pid is null then 'prepared' else virtualtransaction end from pg_locks
-    where relation = ${literal(outbox)}::regclass and mode = 'RowExclusiveLock' and database = (select oid from pg_database where datname = current_database()));
+  open_writers := array(
+    select case when pid is null then 'prepared' else virtualtransaction end
+    from pg_locks
+    where relation = ${literal(outbox)}::regclass and mode = 'RowExclusiveLock'
+      and database = (select oid from pg_database where datname = current_database())
+  );
   if not open_writers && (old.writers || array['prepared']) then
     new.settled := case when open_writers = '{}' then last_drawn else old.drawn end;
     new.drawn := last_drawn;
     new.writers := open_writers;
   end if;
   -- At a higher isolation level, the snapshot is older than the look at the locks.
-  highest := case when current_setting('transaction_isolation') = 'read committed' then new.settled else old.settled end;
-  new.floors := array(select least(highest, (select sequence - 1 from ${outbox} where name = outbox_name and partition_no = p
-    and sequence > case when is_full then 0 else old.floors[p + 1] end order by sequence limit 1)) from generate_series(0, 15) as p order by p);
+  highest := case
+    when current_setting('transaction_isolation') = 'read committed' then new.settled
+    else old.settled
+  end;
+  new.floors := array(
+    select least(highest, (
+      select sequence - 1 from ${outbox}
+      where name = outbox_name and partition_no = p
+        and sequence > case when is_full then 0 else old.floors[p + 1] end
+      order by sequence limit 1
+    ))
+    from generate_series(0, 15) as p order by p
+  );
   if new is distinct from old then
-    update ${floor} set version = version + 1, floors = new.floors, settled = new.settled, drawn = new.drawn, writers = new.writers
-      where name = outbox_name and version = old.version;
+    update ${floor}
+    set version = version + 1, floors = new.floors, settled = new.settled, drawn = new.drawn, writers = new.writers
+    where name = outbox_name and version = old.version;
   end if;
   return last_drawn = all(new.floors);
 end`
   return [
-    `create table ${floor} (name text not null, version bigint not null, era text not null, floors bigint[] not null, settled bigint not null, drawn bigint not null, writers text[] not null, primary key (name, version))`,
+    `create table ${floor} (
+  name text not null,
+  version bigint not null,
+  era text not null,
+  floors bigint[] not null,
+  settled bigint not null,
+  drawn bigint not null,
+  writers text[] not null,
+  primary key (name, version)
+)`,
     // Workers have no rights on the sequence. The body names no function or operator that a caller could replace.
-    `create function ${drawn} returns bigint language plpgsql security definer as ${quoteBody(`begin return coalesce(pg_catalog.pg_sequence_last_value(${literal(sequence)}), 0); end`)}`,
-    `create function ${nameOf('outbox_floors')} (outbox_name text) returns bigint[] stable ${INDEX_SCANS_ONLY} as ${quoteBody(read)}`,
-    `create function ${nameOf('outbox_raise_floors')} (outbox_name text, is_full boolean) returns boolean ${INDEX_SCANS_ONLY} as ${quoteBody(raise)}`,
+    `create function ${drawn} returns bigint language plpgsql security definer as ${quoteBody(lastDrawn)}`,
+    `create function ${nameOf('outbox_floors')} (outbox_name text) returns bigint[] stable
+${INDEX_SCANS_ONLY} as ${quoteBody(read)}`,
+    `create function ${nameOf('outbox_raise_floors')} (outbox_name text, is_full boolean) returns boolean
+${INDEX_SCANS_ONLY} as ${quoteBody(raise)}`,
   ]
 }
 

@@ -21,18 +21,32 @@ export const outboxNumbers: Ddl = ({ table, nameOf, isQualified }, { dialect }) 
     nameOf('outbox_next'),
     nameOf('outbox_catch_up'),
   ]
-  const place = `(date_part('epoch', pg_postmaster_start_time()) * 1000000)::bigint + pg_relation_filenode(${literal(outbox)})::bigint`
+  const place = `(date_part('epoch', pg_postmaster_start_time()) * 1000000)::bigint
+      + pg_relation_filenode(${literal(outbox)})::bigint`
   const lastRow = (where: string): string =>
-    `select name, partition_no, sequence from ${outbox} where ${where} order by name desc, partition_no desc, sequence desc limit 1`
+    `select name, partition_no, sequence from ${outbox}
+      where ${where}
+      order by name desc, partition_no desc, sequence desc limit 1`
   const raise = (sequence: string): string =>
-    `perform setval(${literal(sequence)}, highest) from ${sequence} where last_value + is_called::integer <= highest`
-  const catchUpBody = `declare highest bigint;
+    `perform setval(${literal(sequence)}, highest)
+  from ${sequence} where last_value + is_called::integer <= highest`
+  const catchUpBody = `declare
+  highest bigint;
 begin
   perform pg_advisory_xact_lock(hashtextextended(${literal(checked)}, 0));
-  with recursive ends as ((${lastRow('true')}) union all
-    select earlier.* from ends, lateral (${lastRow('(name, partition_no) < (ends.name, ends.partition_no)')}) as earlier)
-  select max(sequence) into highest from (select sequence from ends union all
-    select (select max(sequence) from ${table('outbox_parked')} where partition_no = p) from generate_series(0, 15) as p) as stored;
+  with recursive ends as (
+    (${lastRow('true')})
+    union all
+    select earlier.* from ends, lateral (
+      ${lastRow('(name, partition_no) < (ends.name, ends.partition_no)')}
+    ) as earlier
+  )
+  select max(sequence) into highest from (
+    select sequence from ends
+    union all
+    select (select max(sequence) from ${table('outbox_parked')} where partition_no = p)
+    from generate_series(0, 15) as p
+  ) as stored;
   ${raise(ofOutbox)};
   select max(id) into highest from ${later};
   ${raise(ofLater)};
@@ -42,8 +56,15 @@ begin
 exception when sqlstate '55H03' then null;
 end`
   const nextBody = `begin
-  if pg_sequence_last_value(${literal(checked)}) is distinct from ${place} then perform ${catchUp}(); end if;
-  return case when is_later then nextval(${literal(ofLater)}) else nextval(${literal(ofOutbox)}) end;
+  if pg_sequence_last_value(${literal(checked)})
+    is distinct from ${place}
+  then
+    perform ${catchUp}();
+  end if;
+  return case
+    when is_later then nextval(${literal(ofLater)})
+    else nextval(${literal(ofOutbox)})
+  end;
 end`
   return [
     `create sequence ${ofOutbox} owned by ${outbox}.sequence`,
@@ -51,7 +72,9 @@ end`
     `create sequence ${checked}`,
     `create function ${catchUp}() returns void ${INDEX_SCANS_ONLY} as ${quoteBody(catchUpBody)}`,
     // A publisher may have no right but INSERT.
-    `create function ${next}(is_later boolean) returns bigint language plpgsql security definer${isQualified ? ' set search_path = pg_catalog, pg_temp' : ''} as ${quoteBody(nextBody)}`,
+    `create function ${next}(is_later boolean) returns bigint
+language plpgsql security definer${isQualified ? ' set search_path = pg_catalog, pg_temp' : ''}
+as ${quoteBody(nextBody)}`,
     `alter table ${outbox} alter sequence set default ${next}(false)`,
     `alter table ${later} alter id set default ${next}(true)`,
   ]

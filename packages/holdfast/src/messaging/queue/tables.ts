@@ -35,14 +35,55 @@ export const queueTables: Ddl = (names, syntax) => {
   const { dialect, bigint, clustered, updated } = syntax
   const { table, index } = names
   return [
-    `create table ${table('queue_head')} (id integer primary key, next_offset ${bigint} not null default 0, broker text)${updated}`,
-    `create table ${table('queue_topic')} (topic text primary key, removed ${bigint} not null, first_offset ${bigint} not null default 0)`,
+    `create table ${table('queue_head')} (
+  id integer primary key,
+  next_offset ${bigint} not null default 0,
+  broker text
+)${updated}`,
+    `create table ${table('queue_topic')} (
+  topic text primary key,
+  removed ${bigint} not null,
+  first_offset ${bigint} not null default 0
+)`,
     `create index ${index('queue_topic_swept')} on ${table('queue_topic')} (topic) where first_offset > 0`,
-    `create table ${table('queue_group')} (id ${bigint} primary key, topic text not null, group_name text not null, partitions integer not null, unique (topic, group_name))`,
-    `create table ${table('consumer')} (topic text not null, name text not null, group_name text not null, renames integer not null default 0, deployed_at_ms ${bigint}, removed_at_offset ${bigint}, primary key (topic, name))`,
-    `create table ${table('queue_message')} (log_offset ${bigint} not null, published_at_ms ${bigint} not null, appended_at_ms ${bigint} not null, partition_no smallint not null, has_random_id smallint not null default 0, topic text not null, message_id text not null, message_key text, payload text not null, headers text, primary key (topic, log_offset))${clustered}`,
-    `create index ${index('queue_message_end')} on ${table('queue_message')} (topic, (${LATEST_END[dialect]})) where ${LATEST_END[dialect]} is not null`,
-    `create table ${table('queue_pending')} (group_id ${bigint} not null, log_offset ${bigint} not null, appended_at_ms ${bigint} not null, partition_no integer not null, primary key (group_id, partition_no, log_offset))${clustered}${QUEUE_SETTINGS[dialect]}`,
+    `create table ${table('queue_group')} (
+  id ${bigint} primary key,
+  topic text not null,
+  group_name text not null,
+  partitions integer not null,
+  unique (topic, group_name)
+)`,
+    `create table ${table('consumer')} (
+  topic text not null,
+  name text not null,
+  group_name text not null,
+  renames integer not null default 0,
+  deployed_at_ms ${bigint},
+  removed_at_offset ${bigint},
+  primary key (topic, name)
+)`,
+    `create table ${table('queue_message')} (
+  log_offset ${bigint} not null,
+  published_at_ms ${bigint} not null,
+  appended_at_ms ${bigint} not null,
+  partition_no smallint not null,
+  has_random_id smallint not null default 0,
+  topic text not null,
+  message_id text not null,
+  message_key text,
+  payload text not null,
+  headers text,
+  primary key (topic, log_offset)
+)${clustered}`,
+    `create index ${index('queue_message_end')} on ${table('queue_message')} (topic, (${LATEST_END[dialect]}))
+  where ${LATEST_END[dialect]} is not null`,
+    `create table ${table('queue_pending')} (
+  group_id ${bigint} not null,
+  log_offset ${bigint} not null,
+  appended_at_ms ${bigint} not null,
+  partition_no integer not null,
+  primary key (group_id, partition_no, log_offset)
+)${clustered}${QUEUE_SETTINGS[dialect]}`,
     ...floorTables(names, syntax),
     ...(dialect === 'postgres' ? queueFunctions(names) : []),
   ]

@@ -10,9 +10,20 @@ const EXPIRES = 'recorded_at_ms + retention_ms'
 
 /** One row per idempotency record. Its writer sets `retention_ms`. */
 export const idempotencyTables: Ddl = ({ table, index }, { bigint, clustered }) => [
-  `create table ${table('idempotency_record')} (scope text not null, id text not null, phase text not null, epoch ${bigint} not null, result text, recorded_at_ms ${bigint} not null, retention_ms ${bigint} not null default ${RECORD_RETENTION_MS}, primary key (scope, id, phase))${clustered}`,
-  `create index ${index('idempotency_record_expiry')} on ${table('idempotency_record')} ((${EXPIRES})) where scope not like '${SAGA_BARRIER}%'`,
-  `create index ${index('idempotency_record_barrier')} on ${table('idempotency_record')} (scope, (${EXPIRES})) where scope like '${SAGA_BARRIER}%'`,
+  `create table ${table('idempotency_record')} (
+  scope text not null,
+  id text not null,
+  phase text not null,
+  epoch ${bigint} not null,
+  result text,
+  recorded_at_ms ${bigint} not null,
+  retention_ms ${bigint} not null default ${RECORD_RETENTION_MS},
+  primary key (scope, id, phase)
+)${clustered}`,
+  `create index ${index('idempotency_record_expiry')} on ${table('idempotency_record')} ((${EXPIRES}))
+  where scope not like '${SAGA_BARRIER}%'`,
+  `create index ${index('idempotency_record_barrier')} on ${table('idempotency_record')} (scope, (${EXPIRES}))
+  where scope like '${SAGA_BARRIER}%'`,
 ]
 
 /** A duplicate is no longer detected after its idempotency record was deleted. */

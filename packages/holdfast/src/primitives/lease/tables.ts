@@ -11,9 +11,24 @@ import { leaseEnd } from './heartbeat.ts'
  * - `heartbeat` extends the lease beyond `until_ms`, so read its expiry through heartbeat.ts.
  */
 export const leaseTables: Ddl = ({ table, index }, { bigint, updated }) => [
-  `create table ${table('lease')} (scope text not null, name text not null, owner text not null, epoch ${bigint} not null, until_ms ${bigint} not null, ttl_ms ${bigint} not null default 10000, heartbeat text, primary key (scope, name))${updated}`,
+  `create table ${table('lease')} (
+  scope text not null,
+  name text not null,
+  owner text not null,
+  epoch ${bigint} not null,
+  until_ms ${bigint} not null,
+  ttl_ms ${bigint} not null default 10000,
+  heartbeat text,
+  primary key (scope, name)
+)${updated}`,
   `create index ${index('lease_member')} on ${table('lease')} (name) where name = owner`,
-  `create table ${table('heartbeat')} (id text not null, beat ${bigint} not null, until_ms ${bigint} not null, ttl_ms ${bigint} not null, primary key (id, beat))`,
+  `create table ${table('heartbeat')} (
+  id text not null,
+  beat ${bigint} not null,
+  until_ms ${bigint} not null,
+  ttl_ms ${bigint} not null,
+  primary key (id, beat)
+)`,
 ]
 
 /** Deleting the membership lease of a former process is safe, because its name is never reused. */

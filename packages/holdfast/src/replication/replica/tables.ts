@@ -37,7 +37,8 @@ export const replicaTables: Ddl = ({ table, index }, { dialect, bigint, clustere
   primary key (collection, record_key)
 )`,
   `create index ${index('replica_record_hash')} on ${table('replica_record')} (key_hash, digest)`,
-  `create index ${index('replica_record_dead')} on ${table('replica_record')} ((changed_at_ms + retention_ms)) where dead = 1`,
+  `create index ${index('replica_record_dead')} on ${table('replica_record')} ((changed_at_ms + retention_ms))
+  where dead = 1`,
   `create table ${table('replica_member')} (
   replica text primary key,
   is_self integer not null default 0,
@@ -64,7 +65,12 @@ export const replicaTables: Ddl = ({ table, index }, { dialect, bigint, clustere
   `create index ${index('replica_conflict_of')} on ${table('replica_conflict')} (collection, at_ms, id)`,
   `create index ${index('replica_conflict_key')} on ${table('replica_conflict')} (record_key, at_ms, id)`,
   `create index ${index('replica_conflict_expiry')} on ${table('replica_conflict')} ((at_ms + retention_ms))`,
-  `create table ${table('replica_ack')} (change_id text not null, replica text not null, at_ms ${bigint} not null, primary key (change_id, replica))${clustered}`,
+  `create table ${table('replica_ack')} (
+  change_id text not null,
+  replica text not null,
+  at_ms ${bigint} not null,
+  primary key (change_id, replica)
+)${clustered}`,
   `create index ${index('replica_ack_at')} on ${table('replica_ack')} (at_ms)`,
 ]
 

@@ -22,9 +22,14 @@ const LOCAL_DDL = {
 /** Returns a PL/pgSQL block that changes settings of Citus only for `statements`. They may run in a team's migration. */
 export function withCitusSettings(statements: readonly string[], settings: object = LOCAL_DDL): string {
   const wanted = `json_each_text(${literal(JSON.stringify(settings))})`
-  return `declare former_settings json := (select json_object_agg(key, current_setting('citus.' || key, true)) from ${wanted});
+  return `declare former_settings json := (
+  select json_object_agg(key, current_setting('citus.' || key, true))
+  from ${wanted}
+);
 begin
-perform set_config('citus.' || key, value, true) from ${wanted} where former_settings ->> key is not null;
+perform set_config('citus.' || key, value, true)
+  from ${wanted}
+  where former_settings ->> key is not null;
 ${statements.join(';\n')};
 perform set_config('citus.' || key, value, true) from json_each_text(former_settings) where value is not null;
 end`
@@ -42,7 +47,8 @@ export function createAnchorsSql(): string {
     "if not exists (select from pg_namespace where nspname = 'holdfast_citus') then create schema holdfast_citus",
     'grant usage on schema holdfast_citus to public',
     ...create('anchor'),
-    `perform create_distributed_table('holdfast_citus.anchor', 'k', colocate_with => 'none', shard_count => greatest(32, (select count(*)::integer from pg_dist_node)))`,
+    `perform create_distributed_table('holdfast_citus.anchor', 'k', colocate_with => 'none',
+  shard_count => greatest(32, (select count(*)::integer from pg_dist_node)))`,
     ...create('coordinator_anchor'),
     "perform citus_add_local_table_to_metadata('holdfast_citus.coordinator_anchor') from pg_dist_node where groupid = 0 limit 1",
     'end if',
@@ -64,19 +70,30 @@ export const LOCAL_ANCHORS = `pg_dist_shard join pg_dist_placement using (shardi
  * The rebalancer may move the shard at any time, so the count of scans must prove that the DELETE ran here.
  * Otherwise a DELETE on all shards forces two-phase commit.
  */
-const ANCHOR = `declare anchor regclass; shard_id bigint; shard regclass; scans bigint; key integer := 0;
+const ANCHOR = `declare
+  anchor regclass;
+  shard_id bigint;
+  shard regclass;
+  scans bigint;
+  key integer := 0;
 begin
-perform set_config('holdfast.anchored', 'on', true);
-select logicalrelid, shardid into anchor, shard_id from ${LOCAL_ANCHORS} limit 1;
-if found then
-  while get_shard_id_for_distribution_column(anchor, key) <> shard_id loop key := key + 1; end loop;
-  shard := to_regclass(anchor::text || '_' || shard_id);
-  scans := pg_stat_get_xact_numscans(shard);
-  execute format('delete from %s where k = %s', anchor, key);
-  if pg_stat_get_xact_numscans(shard) > scans then return null; end if;
-end if;
-delete from holdfast_citus.anchor;
-return null;
+  perform set_config('holdfast.anchored', 'on', true);
+  select logicalrelid, shardid into anchor, shard_id
+  from ${LOCAL_ANCHORS}
+  limit 1;
+  if found then
+    while get_shard_id_for_distribution_column(anchor, key) <> shard_id loop
+      key := key + 1;
+    end loop;
+    shard := to_regclass(anchor::text || '_' || shard_id);
+    scans := pg_stat_get_xact_numscans(shard);
+    execute format('delete from %s where k = %s', anchor, key);
+    if pg_stat_get_xact_numscans(shard) > scans then
+      return null;
+    end if;
+  end if;
+  delete from holdfast_citus.anchor;
+  return null;
 end`
 
 /** Returns the last statement of every migration. It does nothing without Citus. */
@@ -85,12 +102,19 @@ export function anchorSql(store: Store, lockWaitMs: number): string {
   const local = withCitusSettings([
     `create or replace function ${name}() returns trigger language plpgsql as ${quoteBody(ANCHOR)}`,
     `for found_table in select c.oid from ${unanchored(store)} loop
-  perform set_config('lock_timeout', greatest(1, ${lockWaitMs} - date_part('epoch', clock_timestamp() - began) * 1000)::integer::text, true);
-  execute format('create trigger holdfast_anchor before insert or update or delete on %s when (current_setting(''holdfast.anchored'', true) is distinct from ''on'') execute function %s()', found_table, ${literal(name)});
+  perform set_config('lock_timeout',
+    greatest(1, ${lockWaitMs} - date_part('epoch', clock_timestamp() - began) * 1000)::integer::text, true);
+  execute format('create trigger holdfast_anchor before insert or update or delete on %s
+    when (current_setting(''holdfast.anchored'', true) is distinct from ''on'')
+    execute function %s()', found_table, ${literal(name)});
 end loop`,
   ])
-  return `do ${quoteBody(`declare found_table regclass; failure text; began timestamptz; former_timeout text := current_setting('lock_timeout');
-create_anchors text := ${quoteBody(createAnchorsSql())};
+  return `do ${quoteBody(`declare
+  found_table regclass;
+  failure text;
+  began timestamptz;
+  former_timeout text := current_setting('lock_timeout');
+  create_anchors text := ${quoteBody(createAnchorsSql())};
 begin
 if not (${HAS_CITUS}) then return; end if;
 if exists (select from (${placementProblemSql(store)}) p where is_distributed or problem is null) then return; end if;

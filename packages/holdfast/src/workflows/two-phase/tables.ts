@@ -12,13 +12,42 @@ import { sql } from '../../store/sql/sql.ts'
  * to which time those rows were deleted. verify.ts explains their use.
  */
 export const twoPhaseTables: Ddl = ({ table, index }, { bigint, clustered }) => [
-  `create table ${table('two_phase_log')} (name text primary key, id text not null, verified text not null default '{}', pruned_before_ms ${bigint} not null default 0)${clustered}`,
-  `create table ${table('two_phase')} (id text primary key, log text not null, decision text not null, participants text not null, decided_by text not null, begun_at_ms ${bigint} not null, decided_at_ms ${bigint} not null, finished_at_ms ${bigint}, lost_in text, xid ${bigint}, retention_ms ${bigint} not null default 3600000)${clustered}`,
+  `create table ${table('two_phase_log')} (
+  name text primary key,
+  id text not null,
+  verified text not null default '{}',
+  pruned_before_ms ${bigint} not null default 0
+)${clustered}`,
+  `create table ${table('two_phase')} (
+  id text primary key,
+  log text not null,
+  decision text not null,
+  participants text not null,
+  decided_by text not null,
+  begun_at_ms ${bigint} not null,
+  decided_at_ms ${bigint} not null,
+  finished_at_ms ${bigint},
+  lost_in text,
+  xid ${bigint},
+  retention_ms ${bigint} not null default 3600000
+)${clustered}`,
   `create index ${index('two_phase_open')} on ${table('two_phase')} (log, begun_at_ms, id) where finished_at_ms is null`,
-  `create index ${index('two_phase_finished')} on ${table('two_phase')} (log, decision, begun_at_ms, id) where finished_at_ms is not null`,
+  `create index ${index('two_phase_finished')} on ${table('two_phase')} (log, decision, begun_at_ms, id)
+  where finished_at_ms is not null`,
   `create index ${index('two_phase_expiry')} on ${table('two_phase')} ((${abortExpiry.order})) where ${IS_FINISHED_ABORT}`,
-  `create table ${table('two_phase_receipt')} (log text not null, participant text not null, begun_at_ms ${bigint} not null, id text not null, primary key (log, participant, begun_at_ms, id))${clustered}`,
-  `create table ${table('two_phase_pruned')} (log text not null, participant text not null, before_ms ${bigint} not null, primary key (log, participant))${clustered}`,
+  `create table ${table('two_phase_receipt')} (
+  log text not null,
+  participant text not null,
+  begun_at_ms ${bigint} not null,
+  id text not null,
+  primary key (log, participant, begun_at_ms, id)
+)${clustered}`,
+  `create table ${table('two_phase_pruned')} (
+  log text not null,
+  participant text not null,
+  before_ms ${bigint} not null,
+  primary key (log, participant)
+)${clustered}`,
 ]
 
 const IS_FINISHED_ABORT = "decision = 'abort' and finished_at_ms is not null"

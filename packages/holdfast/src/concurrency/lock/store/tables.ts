@@ -7,7 +7,12 @@ import type { QueueEntry } from '../queue.ts'
  * `changed_ms` is on the store's clock. The index finds the held locks among all names that were ever used.
  */
 export const lockTables: Ddl = ({ table, index }, { dialect, bigint, updated }) => [
-  `create table ${table('lock')} (name text primary key, token ${bigint} not null, entries ${JSON_TYPE[dialect]} not null, changed_ms ${bigint} not null)${updated}`,
+  `create table ${table('lock')} (
+  name text primary key,
+  token ${bigint} not null,
+  entries ${JSON_TYPE[dialect]} not null,
+  changed_ms ${bigint} not null
+)${updated}`,
   `create index ${index('lock_held')} on ${table('lock')} (name) where entries <> '[]'`,
 ]
 

@@ -1,9 +1,14 @@
 do $holdfast$
 begin
 perform pg_advisory_xact_lock(7165063410257821);
-declare former_settings json := (select json_object_agg(key, current_setting('citus.' || key, true)) from json_each_text('{"enable_ddl_propagation":"off","enable_schema_based_sharding":"off","use_citus_managed_tables":"off"}'));
+declare former_settings json := (
+  select json_object_agg(key, current_setting('citus.' || key, true))
+  from json_each_text('{"enable_ddl_propagation":"off","enable_schema_based_sharding":"off","use_citus_managed_tables":"off"}')
+);
 begin
-perform set_config('citus.' || key, value, true) from json_each_text('{"enable_ddl_propagation":"off","enable_schema_based_sharding":"off","use_citus_managed_tables":"off"}') where former_settings ->> key is not null;
+perform set_config('citus.' || key, value, true)
+  from json_each_text('{"enable_ddl_propagation":"off","enable_schema_based_sharding":"off","use_citus_managed_tables":"off"}')
+  where former_settings ->> key is not null;
 create table if not exists "holdfast_schema" (id integer primary key, version integer not null, readable_from integer not null);
 perform set_config('citus.' || key, value, true) from json_each_text(former_settings) where value is not null;
 end;
@@ -15,17 +20,52 @@ begin
 perform pg_advisory_xact_lock(7165063410257821);
 if exists (select from "holdfast_schema" where version >= 1) then return; end if;
 began := clock_timestamp();
-declare former_settings json := (select json_object_agg(key, current_setting('citus.' || key, true)) from json_each_text('{"enable_ddl_propagation":"off","enable_schema_based_sharding":"off","use_citus_managed_tables":"off"}'));
+declare former_settings json := (
+  select json_object_agg(key, current_setting('citus.' || key, true))
+  from json_each_text('{"enable_ddl_propagation":"off","enable_schema_based_sharding":"off","use_citus_managed_tables":"off"}')
+);
 begin
-perform set_config('citus.' || key, value, true) from json_each_text('{"enable_ddl_propagation":"off","enable_schema_based_sharding":"off","use_citus_managed_tables":"off"}') where former_settings ->> key is not null;
+perform set_config('citus.' || key, value, true)
+  from json_each_text('{"enable_ddl_propagation":"off","enable_schema_based_sharding":"off","use_citus_managed_tables":"off"}')
+  where former_settings ->> key is not null;
 perform set_config('lock_timeout', greatest(1, 900 - date_part('epoch', clock_timestamp() - began) * 1000)::integer::text, true);
-create table "holdfast_lease" (scope text not null, name text not null, owner text not null, epoch bigint not null, until_ms bigint not null, ttl_ms bigint not null default 10000, heartbeat text, primary key (scope, name)) with (fillfactor = 50);
+create table "holdfast_lease" (
+  scope text not null,
+  name text not null,
+  owner text not null,
+  epoch bigint not null,
+  until_ms bigint not null,
+  ttl_ms bigint not null default 10000,
+  heartbeat text,
+  primary key (scope, name)
+) with (fillfactor = 50);
 create index "holdfast_lease_member" on "holdfast_lease" (name) where name = owner;
-create table "holdfast_heartbeat" (id text not null, beat bigint not null, until_ms bigint not null, ttl_ms bigint not null, primary key (id, beat));
-create table "holdfast_idempotency_record" (scope text not null, id text not null, phase text not null, epoch bigint not null, result text, recorded_at_ms bigint not null, retention_ms bigint not null default 604800000, primary key (scope, id, phase));
-create index "holdfast_idempotency_record_expiry" on "holdfast_idempotency_record" ((recorded_at_ms + retention_ms)) where scope not like 'participant/saga/%';
-create index "holdfast_idempotency_record_barrier" on "holdfast_idempotency_record" (scope, (recorded_at_ms + retention_ms)) where scope like 'participant/saga/%';
-create table "holdfast_fence" (resource text primary key, token bigint not null, holder text not null) with (fillfactor = 50);
+create table "holdfast_heartbeat" (
+  id text not null,
+  beat bigint not null,
+  until_ms bigint not null,
+  ttl_ms bigint not null,
+  primary key (id, beat)
+);
+create table "holdfast_idempotency_record" (
+  scope text not null,
+  id text not null,
+  phase text not null,
+  epoch bigint not null,
+  result text,
+  recorded_at_ms bigint not null,
+  retention_ms bigint not null default 604800000,
+  primary key (scope, id, phase)
+);
+create index "holdfast_idempotency_record_expiry" on "holdfast_idempotency_record" ((recorded_at_ms + retention_ms))
+  where scope not like 'participant/saga/%';
+create index "holdfast_idempotency_record_barrier" on "holdfast_idempotency_record" (scope, (recorded_at_ms + retention_ms))
+  where scope like 'participant/saga/%';
+create table "holdfast_fence" (
+  resource text primary key,
+  token bigint not null,
+  holder text not null
+) with (fillfactor = 50);
 create table "holdfast_outbox" (
   name text not null,
   partition_no integer not null,
@@ -81,26 +121,55 @@ create index "holdfast_outbox_key_queue_due" on "holdfast_outbox_key_queue" (par
 create sequence "holdfast_outbox_sequence_seq" owned by "holdfast_outbox".sequence;
 create sequence "holdfast_outbox_later_id_seq" owned by "holdfast_outbox_later".id;
 create sequence "holdfast_outbox_checked";
-create function "holdfast_outbox_catch_up"() returns void language plpgsql set enable_seqscan = off set enable_bitmapscan = off set plan_cache_mode = force_generic_plan set jit = off as $holdfast$
-declare highest bigint;
+create function "holdfast_outbox_catch_up"() returns void language plpgsql
+set enable_seqscan = off set enable_bitmapscan = off
+set plan_cache_mode = force_generic_plan set jit = off as $holdfast$
+declare
+  highest bigint;
 begin
   perform pg_advisory_xact_lock(hashtextextended('"holdfast_outbox_checked"', 0));
-  with recursive ends as ((select name, partition_no, sequence from "holdfast_outbox" where true order by name desc, partition_no desc, sequence desc limit 1) union all
-    select earlier.* from ends, lateral (select name, partition_no, sequence from "holdfast_outbox" where (name, partition_no) < (ends.name, ends.partition_no) order by name desc, partition_no desc, sequence desc limit 1) as earlier)
-  select max(sequence) into highest from (select sequence from ends union all
-    select (select max(sequence) from "holdfast_outbox_parked" where partition_no = p) from generate_series(0, 15) as p) as stored;
-  perform setval('"holdfast_outbox_sequence_seq"', highest) from "holdfast_outbox_sequence_seq" where last_value + is_called::integer <= highest;
+  with recursive ends as (
+    (select name, partition_no, sequence from "holdfast_outbox"
+      where true
+      order by name desc, partition_no desc, sequence desc limit 1)
+    union all
+    select earlier.* from ends, lateral (
+      select name, partition_no, sequence from "holdfast_outbox"
+      where (name, partition_no) < (ends.name, ends.partition_no)
+      order by name desc, partition_no desc, sequence desc limit 1
+    ) as earlier
+  )
+  select max(sequence) into highest from (
+    select sequence from ends
+    union all
+    select (select max(sequence) from "holdfast_outbox_parked" where partition_no = p)
+    from generate_series(0, 15) as p
+  ) as stored;
+  perform setval('"holdfast_outbox_sequence_seq"', highest)
+  from "holdfast_outbox_sequence_seq" where last_value + is_called::integer <= highest;
   select max(id) into highest from "holdfast_outbox_later";
-  perform setval('"holdfast_outbox_later_id_seq"', highest) from "holdfast_outbox_later_id_seq" where last_value + is_called::integer <= highest;
-  perform setval('"holdfast_outbox_checked"', (date_part('epoch', pg_postmaster_start_time()) * 1000000)::bigint + pg_relation_filenode('"holdfast_outbox"')::bigint);
+  perform setval('"holdfast_outbox_later_id_seq"', highest)
+  from "holdfast_outbox_later_id_seq" where last_value + is_called::integer <= highest;
+  perform setval('"holdfast_outbox_checked"', (date_part('epoch', pg_postmaster_start_time()) * 1000000)::bigint
+      + pg_relation_filenode('"holdfast_outbox"')::bigint);
   -- This rollback releases the lock before the caller's transaction ends. Sequences keep their values.
   raise sqlstate '55H03';
 exception when sqlstate '55H03' then null;
 end $holdfast$;
-create function "holdfast_outbox_next"(is_later boolean) returns bigint language plpgsql security definer as $holdfast$
+create function "holdfast_outbox_next"(is_later boolean) returns bigint
+language plpgsql security definer
+as $holdfast$
 begin
-  if pg_sequence_last_value('"holdfast_outbox_checked"') is distinct from (date_part('epoch', pg_postmaster_start_time()) * 1000000)::bigint + pg_relation_filenode('"holdfast_outbox"')::bigint then perform "holdfast_outbox_catch_up"(); end if;
-  return case when is_later then nextval('"holdfast_outbox_later_id_seq"') else nextval('"holdfast_outbox_sequence_seq"') end;
+  if pg_sequence_last_value('"holdfast_outbox_checked"')
+    is distinct from (date_part('epoch', pg_postmaster_start_time()) * 1000000)::bigint
+      + pg_relation_filenode('"holdfast_outbox"')::bigint
+  then
+    perform "holdfast_outbox_catch_up"();
+  end if;
+  return case
+    when is_later then nextval('"holdfast_outbox_later_id_seq"')
+    else nextval('"holdfast_outbox_sequence_seq"')
+  end;
 end $holdfast$;
 alter table "holdfast_outbox" alter sequence set default "holdfast_outbox_next"(false);
 alter table "holdfast_outbox_later" alter id set default "holdfast_outbox_next"(true);
@@ -127,177 +196,439 @@ create index "holdfast_dead_letter_source" on "holdfast_dead_letter" (source, fa
 create index "holdfast_dead_letter_topic" on "holdfast_dead_letter" (topic, failed_at_ms, id);
 create index "holdfast_dead_letter_cause" on "holdfast_dead_letter" (topic, cause, failed_at_ms, id);
 create index "holdfast_dead_letter_key" on "holdfast_dead_letter" (substr(message_key, 1, 200), failed_at_ms, id);
-create index "holdfast_dead_letter_retry" on "holdfast_dead_letter" (source, topic, failed_at_ms) where retry_requested = 1;
-create index "holdfast_dead_letter_in_order" on "holdfast_dead_letter" (source, topic, partition_no) where is_overtaken = 0;
-create table "holdfast_inbox_attempt" (scope text not null, id text not null, phase text not null, attempts integer not null, started_at_ms bigint not null, primary key (scope, id, phase));
+create index "holdfast_dead_letter_retry" on "holdfast_dead_letter" (source, topic, failed_at_ms)
+  where retry_requested = 1;
+create index "holdfast_dead_letter_in_order" on "holdfast_dead_letter" (source, topic, partition_no)
+  where is_overtaken = 0;
+create table "holdfast_inbox_attempt" (
+  scope text not null,
+  id text not null,
+  phase text not null,
+  attempts integer not null,
+  started_at_ms bigint not null,
+  primary key (scope, id, phase)
+);
 create index "holdfast_inbox_attempt_started" on "holdfast_inbox_attempt" (started_at_ms);
-create table "holdfast_inbox_session" (scope text not null, partition_no integer not null, owner text not null, primary key (scope, partition_no));
-create table "holdfast_inbox_parked" (scope text not null, topic text not null, partition_no integer not null, key_queue text not null, sequence bigint not null, attempt integer not null, parked_at_ms bigint not null, due_at_ms bigint not null, published_at_ms text not null, message_id text not null, message_key text, headers text not null, payload text not null, error text, request text, primary key (message_id, scope, topic));
+create table "holdfast_inbox_session" (
+  scope text not null,
+  partition_no integer not null,
+  owner text not null,
+  primary key (scope, partition_no)
+);
+create table "holdfast_inbox_parked" (
+  scope text not null,
+  topic text not null,
+  partition_no integer not null,
+  key_queue text not null,
+  sequence bigint not null,
+  attempt integer not null,
+  parked_at_ms bigint not null,
+  due_at_ms bigint not null,
+  published_at_ms text not null,
+  message_id text not null,
+  message_key text,
+  headers text not null,
+  payload text not null,
+  error text,
+  request text,
+  primary key (message_id, scope, topic)
+);
 create index "holdfast_inbox_parked_key_queue" on "holdfast_inbox_parked" (partition_no, scope, topic, key_queue, sequence);
 create index "holdfast_inbox_parked_request" on "holdfast_inbox_parked" (scope) where request is not null;
-create table "holdfast_queue_head" (id integer primary key, next_offset bigint not null default 0, broker text) with (fillfactor = 50);
-create table "holdfast_queue_topic" (topic text primary key, removed bigint not null, first_offset bigint not null default 0);
+create table "holdfast_queue_head" (
+  id integer primary key,
+  next_offset bigint not null default 0,
+  broker text
+) with (fillfactor = 50);
+create table "holdfast_queue_topic" (
+  topic text primary key,
+  removed bigint not null,
+  first_offset bigint not null default 0
+);
 create index "holdfast_queue_topic_swept" on "holdfast_queue_topic" (topic) where first_offset > 0;
-create table "holdfast_queue_group" (id bigint primary key, topic text not null, group_name text not null, partitions integer not null, unique (topic, group_name));
-create table "holdfast_consumer" (topic text not null, name text not null, group_name text not null, renames integer not null default 0, deployed_at_ms bigint, removed_at_offset bigint, primary key (topic, name));
-create table "holdfast_queue_message" (log_offset bigint not null, published_at_ms bigint not null, appended_at_ms bigint not null, partition_no smallint not null, has_random_id smallint not null default 0, topic text not null, message_id text not null, message_key text, payload text not null, headers text, primary key (topic, log_offset));
-create index "holdfast_queue_message_end" on "holdfast_queue_message" (topic, (appended_at_ms + substring(headers from '[{,] *"holdfast-retention": *"[0-9]+,([0-9]{1,18})"')::bigint)) where appended_at_ms + substring(headers from '[{,] *"holdfast-retention": *"[0-9]+,([0-9]{1,18})"')::bigint is not null;
-create table "holdfast_queue_pending" (group_id bigint not null, log_offset bigint not null, appended_at_ms bigint not null, partition_no integer not null, primary key (group_id, partition_no, log_offset)) with (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 2000, autovacuum_vacuum_cost_delay = 0, autovacuum_analyze_scale_factor = 0, autovacuum_analyze_threshold = 20000);
-create table "holdfast_outbox_floor" (name text not null, version bigint not null, era text not null, floors bigint[] not null, settled bigint not null, drawn bigint not null, writers text[] not null, primary key (name, version));
+create table "holdfast_queue_group" (
+  id bigint primary key,
+  topic text not null,
+  group_name text not null,
+  partitions integer not null,
+  unique (topic, group_name)
+);
+create table "holdfast_consumer" (
+  topic text not null,
+  name text not null,
+  group_name text not null,
+  renames integer not null default 0,
+  deployed_at_ms bigint,
+  removed_at_offset bigint,
+  primary key (topic, name)
+);
+create table "holdfast_queue_message" (
+  log_offset bigint not null,
+  published_at_ms bigint not null,
+  appended_at_ms bigint not null,
+  partition_no smallint not null,
+  has_random_id smallint not null default 0,
+  topic text not null,
+  message_id text not null,
+  message_key text,
+  payload text not null,
+  headers text,
+  primary key (topic, log_offset)
+);
+create index "holdfast_queue_message_end" on "holdfast_queue_message" (topic, (appended_at_ms + substring(headers from '[{,] *"holdfast-retention": *"[0-9]+,([0-9]{1,18})"')::bigint))
+  where appended_at_ms + substring(headers from '[{,] *"holdfast-retention": *"[0-9]+,([0-9]{1,18})"')::bigint is not null;
+create table "holdfast_queue_pending" (
+  group_id bigint not null,
+  log_offset bigint not null,
+  appended_at_ms bigint not null,
+  partition_no integer not null,
+  primary key (group_id, partition_no, log_offset)
+) with (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 2000, autovacuum_vacuum_cost_delay = 0, autovacuum_analyze_scale_factor = 0, autovacuum_analyze_threshold = 20000);
+create table "holdfast_outbox_floor" (
+  name text not null,
+  version bigint not null,
+  era text not null,
+  floors bigint[] not null,
+  settled bigint not null,
+  drawn bigint not null,
+  writers text[] not null,
+  primary key (name, version)
+);
 create function "holdfast_outbox_drawn"() returns bigint language plpgsql security definer as $holdfast$
-begin return coalesce(pg_catalog.pg_sequence_last_value('"holdfast_outbox_sequence_seq"'), 0); end $holdfast$;
-create function "holdfast_outbox_floors" (outbox_name text) returns bigint[] stable language plpgsql set enable_seqscan = off set enable_bitmapscan = off set plan_cache_mode = force_generic_plan set jit = off as $holdfast$
 begin
-  return coalesce((select floors from (select * from "holdfast_outbox_floor" where name = outbox_name order by version desc limit 1) as f where era = date_part('epoch', pg_postmaster_start_time())::numeric || ' ' || pg_relation_filepath('"holdfast_outbox_sequence_seq"'::regclass) and drawn <= "holdfast_outbox_drawn"()), array_fill(0::bigint, array[16]));
+  return coalesce(pg_catalog.pg_sequence_last_value('"holdfast_outbox_sequence_seq"'), 0);
 end $holdfast$;
-create function "holdfast_outbox_raise_floors" (outbox_name text, is_full boolean) returns boolean language plpgsql set enable_seqscan = off set enable_bitmapscan = off set plan_cache_mode = force_generic_plan set jit = off as $holdfast$
-declare old record; new record; last_drawn bigint; open_writers text[]; highest bigint;
+create function "holdfast_outbox_floors" (outbox_name text) returns bigint[] stable
+language plpgsql
+set enable_seqscan = off set enable_bitmapscan = off
+set plan_cache_mode = force_generic_plan set jit = off as $holdfast$
 begin
-  if not pg_try_advisory_xact_lock(hashtextextended('"holdfast_outbox_floor"' || outbox_name, 0)) then return false; end if;
+  return coalesce((
+    select floors
+    from (select * from "holdfast_outbox_floor" where name = outbox_name order by version desc limit 1) as f
+    where era = date_part('epoch', pg_postmaster_start_time())::numeric
+      || ' ' || pg_relation_filepath('"holdfast_outbox_sequence_seq"'::regclass)
+      and drawn <= "holdfast_outbox_drawn"()
+  ), array_fill(0::bigint, array[16]));
+end $holdfast$;
+create function "holdfast_outbox_raise_floors" (outbox_name text, is_full boolean) returns boolean
+language plpgsql
+set enable_seqscan = off set enable_bitmapscan = off
+set plan_cache_mode = force_generic_plan set jit = off as $holdfast$
+declare
+  old record;
+  new record;
+  last_drawn bigint;
+  open_writers text[];
+  highest bigint;
+begin
+  if not pg_try_advisory_xact_lock(hashtextextended('"holdfast_outbox_floor"' || outbox_name, 0)) then
+    return false;
+  end if;
   select * from "holdfast_outbox_floor" where name = outbox_name order by version desc limit 1 into old;
   last_drawn := "holdfast_outbox_drawn"();
   perform set_config('synchronous_commit', 'off', true);
-  if old.era is distinct from date_part('epoch', pg_postmaster_start_time())::numeric || ' ' || pg_relation_filepath('"holdfast_outbox_sequence_seq"'::regclass) or old.drawn > last_drawn then
+  if old.era is distinct from date_part('epoch', pg_postmaster_start_time())::numeric
+      || ' ' || pg_relation_filepath('"holdfast_outbox_sequence_seq"'::regclass)
+    or old.drawn > last_drawn
+  then
     delete from "holdfast_outbox_floor" where name = outbox_name;
-    insert into "holdfast_outbox_floor" values (outbox_name, coalesce(old.version + 1, 0), date_part('epoch', pg_postmaster_start_time())::numeric || ' ' || pg_relation_filepath('"holdfast_outbox_sequence_seq"'::regclass), array_fill(0::bigint, array[16]), 0, 0, '{}') on conflict (name, version) do nothing;
+    insert into "holdfast_outbox_floor" values (
+      outbox_name, coalesce(old.version + 1, 0),
+      date_part('epoch', pg_postmaster_start_time())::numeric
+      || ' ' || pg_relation_filepath('"holdfast_outbox_sequence_seq"'::regclass),
+      array_fill(0::bigint, array[16]), 0, 0, '{}'
+    ) on conflict (name, version) do nothing;
     return false;
   end if;
-  if last_drawn = all(old.floors) and not is_full then return true; end if;
+  if last_drawn = all(old.floors) and not is_full then
+    return true;
+  end if;
   new := old;
-  open_writers := array(select case when pid is null then 'prepared' else virtualtransaction end from pg_locks
-    where relation = '"holdfast_outbox"'::regclass and mode = 'RowExclusiveLock' and database = (select oid from pg_database where datname = current_database()));
+  open_writers := array(
+    select case when pid is null then 'prepared' else virtualtransaction end
+    from pg_locks
+    where relation = '"holdfast_outbox"'::regclass and mode = 'RowExclusiveLock'
+      and database = (select oid from pg_database where datname = current_database())
+  );
   if not open_writers && (old.writers || array['prepared']) then
     new.settled := case when open_writers = '{}' then last_drawn else old.drawn end;
     new.drawn := last_drawn;
     new.writers := open_writers;
   end if;
   -- At a higher isolation level, the snapshot is older than the look at the locks.
-  highest := case when current_setting('transaction_isolation') = 'read committed' then new.settled else old.settled end;
-  new.floors := array(select least(highest, (select sequence - 1 from "holdfast_outbox" where name = outbox_name and partition_no = p
-    and sequence > case when is_full then 0 else old.floors[p + 1] end order by sequence limit 1)) from generate_series(0, 15) as p order by p);
+  highest := case
+    when current_setting('transaction_isolation') = 'read committed' then new.settled
+    else old.settled
+  end;
+  new.floors := array(
+    select least(highest, (
+      select sequence - 1 from "holdfast_outbox"
+      where name = outbox_name and partition_no = p
+        and sequence > case when is_full then 0 else old.floors[p + 1] end
+      order by sequence limit 1
+    ))
+    from generate_series(0, 15) as p order by p
+  );
   if new is distinct from old then
-    update "holdfast_outbox_floor" set version = version + 1, floors = new.floors, settled = new.settled, drawn = new.drawn, writers = new.writers
-      where name = outbox_name and version = old.version;
+    update "holdfast_outbox_floor"
+    set version = version + 1, floors = new.floors, settled = new.settled, drawn = new.drawn, writers = new.writers
+    where name = outbox_name and version = old.version;
   end if;
   return last_drawn = all(new.floors);
 end $holdfast$;
-create function "holdfast_queue_step" (outbox_name text, sender text, now_ms bigint, due_floor bigint, is_search boolean, is_check boolean, is_full boolean, known_offset bigint, known_place text, tail_topic text, tail_offset bigint, tail_at_ms bigint, groups bigint[], parts integer[], topics text[], afters bigint[], limits integer[], helds integer[], wanted boolean[])
-returns table (subscription integer, moved integer, is_more boolean, is_lost boolean, due_ms bigint, route text, era text, end_offset bigint, head_place text, log_offset bigint, appended_at_ms bigint, published_at_ms bigint, has_random_id smallint, message_id text, message_key text, payload text, headers text, bytes integer)
-language plpgsql set enable_seqscan = off set enable_bitmapscan = off set plan_cache_mode = force_generic_plan set jit = off as $holdfast$
+create function "holdfast_queue_step" (
+  outbox_name text, sender text, now_ms bigint, due_floor bigint,
+  is_search boolean, is_check boolean, is_full boolean,
+  known_offset bigint, known_place text,
+  tail_topic text, tail_offset bigint, tail_at_ms bigint,
+  groups bigint[], parts integer[], topics text[], afters bigint[],
+  limits integer[], helds integer[], wanted boolean[]
+) returns table (
+  subscription integer, moved integer, is_more boolean, is_lost boolean, due_ms bigint,
+  route text, era text, end_offset bigint, head_place text,
+  log_offset bigint, appended_at_ms bigint, published_at_ms bigint, has_random_id smallint,
+  message_id text, message_key text, payload text, headers text, bytes integer
+) language plpgsql
+set enable_seqscan = off set enable_bitmapscan = off
+set plan_cache_mode = force_generic_plan set jit = off as $holdfast$
 #variable_conflict use_column
-declare first_offset bigint; moved_bytes bigint; floors bigint[]; head_at tid := known_place; touched text[]; notice text;
+declare
+  first_offset bigint;
+  moved_bytes bigint;
+  floors bigint[];
+  head_at tid := known_place;
+  touched text[];
+  notice text;
 begin
   subscription := 0;
   moved := 0;
   if outbox_name is not null then
-    if is_check then perform "holdfast_outbox_raise_floors"(outbox_name, is_full); end if;
+    if is_check then
+      perform "holdfast_outbox_raise_floors"(outbox_name, is_full);
+    end if;
     floors := "holdfast_outbox_floors"(outbox_name);
   end if;
-  if outbox_name is not null and exists (select from generate_series(0, 15) as p, lateral (
-      select from "holdfast_outbox" where name = outbox_name and partition_no = p and sequence > floors[p + 1] order by sequence limit 1) as first_row) then
+  if outbox_name is not null and exists (
+    select from generate_series(0, 15) as p, lateral (
+      select from "holdfast_outbox"
+      where name = outbox_name and partition_no = p and sequence > floors[p + 1]
+      order by sequence limit 1
+    ) as first_row
+  ) then
     if not exists (select from "holdfast_queue_head" where ctid = head_at) then
       select ctid into head_at from "holdfast_queue_head" where id = 1;
     end if;
-    select ctid, next_offset, broker into head_at, first_offset, route from "holdfast_queue_head" where ctid = head_at for no key update skip locked;
+    select ctid, next_offset, broker into head_at, first_offset, route
+    from "holdfast_queue_head" where ctid = head_at for no key update skip locked;
     if not found then
       is_more := false;
       moved := null;
     elsif route is null then
       -- Whoever has changed the head may also have dropped the floors.
-      if head_at is distinct from known_place::tid then floors := "holdfast_outbox_floors"(outbox_name); end if;
+      if head_at is distinct from known_place::tid then
+        floors := "holdfast_outbox_floors"(outbox_name);
+      end if;
       with taken as (
         delete from "holdfast_outbox" where ctid = any(array(
           select place from generate_series(0, 15) as p, lateral (
-            select ctid as place, sum(octet_length(payload)) over (order by sequence rows unbounded preceding) - octet_length(payload) as bytes_before
-            from "holdfast_outbox" where name = outbox_name and partition_no = p and sequence > floors[p + 1] order by sequence limit 64) as first_rows
-          where bytes_before < 1048576))
-        returning sequence, published_at_ms, partition_no, has_random_id, topic, message_id, message_key, payload, headers
+            select ctid as place,
+              sum(octet_length(payload)) over (order by sequence rows unbounded preceding)
+                - octet_length(payload) as bytes_before
+            from "holdfast_outbox"
+            where name = outbox_name and partition_no = p and sequence > floors[p + 1]
+            order by sequence limit 64
+          ) as first_rows
+          where bytes_before < 1048576
+        ))
+        returning sequence, published_at_ms,
+          partition_no, has_random_id, topic, message_id, message_key, payload, headers
       ), logged as (
-        insert into "holdfast_queue_message" (log_offset, published_at_ms, appended_at_ms, partition_no, has_random_id, topic, message_id, message_key, payload, headers)
-        select first_offset + row_number() over (order by sequence) - 1, published_at_ms, now_ms, partition_no, has_random_id, topic, message_id, message_key, payload, headers from taken
+        insert into "holdfast_queue_message" (log_offset, published_at_ms, appended_at_ms,
+          partition_no, has_random_id, topic, message_id, message_key, payload, headers)
+        select first_offset + row_number() over (order by sequence) - 1, published_at_ms, now_ms,
+          partition_no, has_random_id, topic, message_id, message_key, payload, headers
+        from taken
         returning log_offset, partition_no, topic, octet_length(payload) as bytes
       ), added as (
         insert into "holdfast_queue_pending" (group_id, log_offset, appended_at_ms, partition_no)
-        select g.id, log_offset, now_ms, partition_no % g.partitions from logged, lateral (select id, partitions from "holdfast_queue_group" where topic = logged.topic offset 0) as g
+        select g.id, log_offset, now_ms, partition_no % g.partitions
+        from logged, lateral (
+          select id, partitions from "holdfast_queue_group" where topic = logged.topic offset 0
+        ) as g
         returning group_id, partition_no
       )
-      select count(*), sum(bytes), array(select distinct group_id || '/' || partition_no from added) into moved, moved_bytes, touched from logged;
+      select count(*), sum(bytes), array(select distinct group_id || '/' || partition_no from added)
+      into moved, moved_bytes, touched
+      from logged;
       is_more := moved >= 64 or moved_bytes >= 1048576;
-      update "holdfast_queue_head" set next_offset = next_offset + moved where ctid = head_at returning ctid into strict head_at;
+      update "holdfast_queue_head" set next_offset = next_offset + moved
+      where ctid = head_at
+      returning ctid into strict head_at;
       notice := concat_ws(' ', '', first_offset, first_offset + moved, head_at, array_to_string(touched, ','));
       -- The move is atomic, and the commit of any handler that depends on it also makes it durable.
-      perform set_config('synchronous_commit', 'off', true), pg_notify('holdfast', sender || case when length(notice) <= 7000 then notice else '' end);
+      perform set_config('synchronous_commit', 'off', true),
+        pg_notify('holdfast', sender || case when length(notice) <= 7000 then notice else '' end);
     end if;
   end if;
   if is_search and first_offset is null then
     if not exists (select from "holdfast_queue_head" where ctid = head_at) then
       select ctid into head_at from "holdfast_queue_head" where id = 1;
     end if;
-    select ctid, next_offset into head_at, first_offset from "holdfast_queue_head" where ctid = head_at;
+    select ctid, next_offset into head_at, first_offset
+    from "holdfast_queue_head" where ctid = head_at;
   end if;
   end_offset := first_offset + coalesce(moved, 0);
   head_place := head_at;
   if is_check and outbox_name is not null then
-    select min(due_at_ms) - now_ms into due_ms from generate_series(0, 15) as p, lateral (
-      select due_at_ms from "holdfast_outbox_later" where partition_no = p and name = outbox_name
-        and due_at_ms between coalesce(due_floor, -9223372036854775807) and case when due_floor is null then 9223372036854775807 else now_ms + 30000 end order by due_at_ms limit 1) as first_due;
+    select min(due_at_ms) - now_ms into due_ms
+    from generate_series(0, 15) as p, lateral (
+      select due_at_ms from "holdfast_outbox_later"
+      where partition_no = p and name = outbox_name
+        and due_at_ms between coalesce(due_floor, -9223372036854775807)
+          and case when due_floor is null then 9223372036854775807 else now_ms + 30000 end
+      order by due_at_ms limit 1
+    ) as first_due;
   end if;
   is_lost := tail_topic is not null and coalesce(
-    (select appended_at_ms <> tail_at_ms from "holdfast_queue_message" where topic = tail_topic and log_offset = tail_offset),
-    (select next_offset <= tail_offset from "holdfast_queue_head" where id = 1), true);
+    (select appended_at_ms <> tail_at_ms from "holdfast_queue_message"
+      where topic = tail_topic and log_offset = tail_offset),
+    (select next_offset <= tail_offset from "holdfast_queue_head" where id = 1),
+    true
+  );
   if is_check then
     -- The recovery from the crash of one session keeps the start time, but resets the statistics.
-    era := concat(date_part('epoch', pg_postmaster_start_time())::numeric || ' ' || pg_relation_filepath('"holdfast_queue_pending"'::regclass), ' ', date_part('epoch', pg_stat_get_bgwriter_stat_reset_time())::numeric);
+    era := concat(date_part('epoch', pg_postmaster_start_time())::numeric
+      || ' ' || pg_relation_filepath('"holdfast_queue_pending"'::regclass), ' ',
+      date_part('epoch', pg_stat_get_bgwriter_stat_reset_time())::numeric);
     is_lost := is_lost or not groups <@ array(select id from "holdfast_queue_group" where id = any(groups));
   end if;
   if is_full and not is_lost then
-    is_lost := exists (select from unnest(groups, parts, afters, helds) as s (id, part, after, held)
-      where (select count(*) from "holdfast_queue_pending" where group_id = s.id and partition_no = s.part and log_offset <= s.after) > s.held);
+    is_lost := exists (
+      select from unnest(groups, parts, afters, helds) as s (id, part, after, held)
+      where (
+        select count(*) from "holdfast_queue_pending"
+        where group_id = s.id and partition_no = s.part and log_offset <= s.after
+      ) > s.held
+    );
   end if;
   return next;
-  return query select s.number::integer, null::integer, null::boolean, null::boolean, null::bigint, null::text, null::text, null::bigint, null::text,
-      m.log_offset, m.appended_at_ms, m.published_at_ms, m.has_random_id, m.message_id, m.message_key, m.payload, m.headers, m.bytes
-    from (select * from unnest(groups, parts, topics, afters, limits, wanted) with ordinality as s (id, part, topic, after, most, is_wanted, number)
-      where is_wanted or coalesce(first_offset <> known_offset, is_search) or id || '/' || part = any(touched) offset 0) as s, lateral (
+  return query
+    select s.number::integer, null::integer, null::boolean, null::boolean, null::bigint,
+      null::text, null::text, null::bigint, null::text,
+      m.log_offset, m.appended_at_ms, m.published_at_ms, m.has_random_id,
+      m.message_id, m.message_key, m.payload, m.headers, m.bytes
+    from (
+      select * from unnest(groups, parts, topics, afters, limits, wanted)
+        with ordinality as s (id, part, topic, after, most, is_wanted, number)
+      where is_wanted or coalesce(first_offset <> known_offset, is_search) or id || '/' || part = any(touched)
+      offset 0
+    ) as s, lateral (
       select l.*, sum(l.bytes) over (order by p.log_offset rows unbounded preceding) - l.bytes as bytes_before
-      from (select log_offset from "holdfast_queue_pending" where group_id = s.id and partition_no = s.part and log_offset > s.after order by log_offset limit s.most) as p,
-        lateral (select *, octet_length(payload) + coalesce(octet_length(headers), 0) as bytes from "holdfast_queue_message" where topic = s.topic and log_offset = p.log_offset offset 0) as l) as m
+      from (
+        select log_offset from "holdfast_queue_pending"
+        where group_id = s.id and partition_no = s.part and log_offset > s.after
+        order by log_offset limit s.most
+      ) as p, lateral (
+        select *, octet_length(payload) + coalesce(octet_length(headers), 0) as bytes
+        from "holdfast_queue_message"
+        where topic = s.topic and log_offset = p.log_offset
+        offset 0
+      ) as l
+    ) as m
     where m.bytes_before < 4194304;
 end $holdfast$;
-create function "holdfast_queue_claim" (of_group bigint, part integer, at_offset bigint, at_ms bigint, lease_scope text, lease_epoch bigint, lease_owner text, run integer) returns integer
+create function "holdfast_queue_claim" (
+  of_group bigint, part integer, at_offset bigint, at_ms bigint,
+  lease_scope text, lease_epoch bigint, lease_owner text, run integer
+) returns integer
 language plpgsql set enable_seqscan = off as $holdfast$
-declare claimed integer;
+declare
+  claimed integer;
 begin
-  delete from "holdfast_queue_pending" where group_id = of_group and partition_no = part and log_offset = at_offset and appended_at_ms = at_ms
-    and exists (select from "holdfast_lease" where scope = lease_scope and name = part::text and epoch = lease_epoch and owner = lease_owner);
+  delete from "holdfast_queue_pending"
+  where group_id = of_group and partition_no = part
+    and log_offset = at_offset and appended_at_ms = at_ms
+    and exists (
+      select from "holdfast_lease"
+      where scope = lease_scope and name = part::text and epoch = lease_epoch and owner = lease_owner
+    );
   get diagnostics claimed = row_count;
   if claimed < 1 or run <> date_part('microseconds', pg_postmaster_start_time())::integer then
     raise 'the message is finished, or belongs to another consumer now' using errcode = '55000';
   end if;
   return claimed;
 end $holdfast$;
-create function "holdfast_queue_claim_all" (of_group bigint, part integer, offsets bigint[], times bigint[], lease_scope text, lease_epoch bigint, lease_owner text, run integer) returns integer
+create function "holdfast_queue_claim_all" (
+  of_group bigint, part integer, offsets bigint[], times bigint[],
+  lease_scope text, lease_epoch bigint, lease_owner text, run integer
+) returns integer
 language plpgsql set enable_seqscan = off set plan_cache_mode = force_generic_plan as $holdfast$
-declare claimed integer;
+declare
+  claimed integer;
 begin
-  delete from "holdfast_queue_pending" where group_id = of_group and partition_no = part and log_offset = any(offsets) and appended_at_ms = times[array_position(offsets, log_offset)]
-    and exists (select from "holdfast_lease" where scope = lease_scope and name = part::text and epoch = lease_epoch and owner = lease_owner);
+  delete from "holdfast_queue_pending"
+  where group_id = of_group and partition_no = part
+    and log_offset = any(offsets) and appended_at_ms = times[array_position(offsets, log_offset)]
+    and exists (
+      select from "holdfast_lease"
+      where scope = lease_scope and name = part::text and epoch = lease_epoch and owner = lease_owner
+    );
   get diagnostics claimed = row_count;
   if claimed < cardinality(offsets) or run <> date_part('microseconds', pg_postmaster_start_time())::integer then
     raise 'the message is finished, or belongs to another consumer now' using errcode = '55000';
   end if;
   return claimed;
 end $holdfast$;
-create table "holdfast_two_phase_log" (name text primary key, id text not null, verified text not null default '{}', pruned_before_ms bigint not null default 0);
-create table "holdfast_two_phase" (id text primary key, log text not null, decision text not null, participants text not null, decided_by text not null, begun_at_ms bigint not null, decided_at_ms bigint not null, finished_at_ms bigint, lost_in text, xid bigint, retention_ms bigint not null default 3600000);
+create table "holdfast_two_phase_log" (
+  name text primary key,
+  id text not null,
+  verified text not null default '{}',
+  pruned_before_ms bigint not null default 0
+);
+create table "holdfast_two_phase" (
+  id text primary key,
+  log text not null,
+  decision text not null,
+  participants text not null,
+  decided_by text not null,
+  begun_at_ms bigint not null,
+  decided_at_ms bigint not null,
+  finished_at_ms bigint,
+  lost_in text,
+  xid bigint,
+  retention_ms bigint not null default 3600000
+);
 create index "holdfast_two_phase_open" on "holdfast_two_phase" (log, begun_at_ms, id) where finished_at_ms is null;
-create index "holdfast_two_phase_finished" on "holdfast_two_phase" (log, decision, begun_at_ms, id) where finished_at_ms is not null;
+create index "holdfast_two_phase_finished" on "holdfast_two_phase" (log, decision, begun_at_ms, id)
+  where finished_at_ms is not null;
 create index "holdfast_two_phase_expiry" on "holdfast_two_phase" ((begun_at_ms + retention_ms)) where decision = 'abort' and finished_at_ms is not null;
-create table "holdfast_two_phase_receipt" (log text not null, participant text not null, begun_at_ms bigint not null, id text not null, primary key (log, participant, begun_at_ms, id));
-create table "holdfast_two_phase_pruned" (log text not null, participant text not null, before_ms bigint not null, primary key (log, participant));
-create table "holdfast_lock" (name text primary key, token bigint not null, entries jsonb not null, changed_ms bigint not null) with (fillfactor = 50);
+create table "holdfast_two_phase_receipt" (
+  log text not null,
+  participant text not null,
+  begun_at_ms bigint not null,
+  id text not null,
+  primary key (log, participant, begun_at_ms, id)
+);
+create table "holdfast_two_phase_pruned" (
+  log text not null,
+  participant text not null,
+  before_ms bigint not null,
+  primary key (log, participant)
+);
+create table "holdfast_lock" (
+  name text primary key,
+  token bigint not null,
+  entries jsonb not null,
+  changed_ms bigint not null
+) with (fillfactor = 50);
 create index "holdfast_lock_held" on "holdfast_lock" (name) where entries <> '[]';
-create table "holdfast_id_counter" (name text not null, instance integer not null, next_sequence bigint not null, primary key (name, instance)) with (fillfactor = 50);
+create table "holdfast_id_counter" (
+  name text not null,
+  instance integer not null,
+  next_sequence bigint not null,
+  primary key (name, instance)
+) with (fillfactor = 50);
 create table "holdfast_saga" (
   incarnation bigint not null,
   started_at_ms bigint not null,
@@ -359,13 +690,18 @@ create table "holdfast_saga" (
     else '/runner' end) stored
 ) with (fillfactor = 50);
 create index "holdfast_saga_poll" on "holdfast_saga" (name, poll_at_ms) where poll_at_ms is not null and urgency >= 0;
-create index "holdfast_saga_flow_key" on "holdfast_saga" (name, flow_key) where flow_key is not null and held_epoch is not null;
+create index "holdfast_saga_flow_key" on "holdfast_saga" (name, flow_key)
+  where flow_key is not null and held_epoch is not null;
 create index "holdfast_saga_urgency" on "holdfast_saga" (name, urgency, poll_at_ms) where poll_at_ms is not null;
-create index "holdfast_saga_limited" on "holdfast_saga" (name, urgency, flow_key, poll_at_ms) where poll_at_ms is not null and flow_key is not null;
-create unique index "holdfast_saga_debounce" on "holdfast_saga" (name, debounce_key, (case when begun + is_burst_closed = 0 then 0 end)) where debounce_key is not null and ended_at_ms is null;
-create unique index "holdfast_saga_unique" on "holdfast_saga" (name, unique_key) where unique_key is not null and ended_at_ms is null;
+create index "holdfast_saga_limited" on "holdfast_saga" (name, urgency, flow_key, poll_at_ms)
+  where poll_at_ms is not null and flow_key is not null;
+create unique index "holdfast_saga_debounce" on "holdfast_saga" (name, debounce_key, (case when begun + is_burst_closed = 0 then 0 end))
+  where debounce_key is not null and ended_at_ms is null;
+create unique index "holdfast_saga_unique" on "holdfast_saga" (name, unique_key)
+  where unique_key is not null and ended_at_ms is null;
 create index "holdfast_saga_key" on "holdfast_saga" (saga_key, started_at_ms, id) where saga_key is not null;
-create index "holdfast_saga_deadline" on "holdfast_saga" (name, deadline_at_ms) where deadline_at_ms is not null and poll_at_ms is not null and cancel = 0;
+create index "holdfast_saga_deadline" on "holdfast_saga" (name, deadline_at_ms)
+  where deadline_at_ms is not null and poll_at_ms is not null and cancel = 0;
 create index "holdfast_saga_interrupted" on "holdfast_saga" (name) where interruptions >= 3;
 create index "holdfast_saga_cause" on "holdfast_saga" (name, cause, started_at_ms, id) where cause is not null;
 create index "holdfast_saga_status" on "holdfast_saga" (status, name, started_at_ms, id) where status is not null;
@@ -409,15 +745,38 @@ create table "holdfast_saga_signal" (
 );
 create index "holdfast_saga_signal_order" on "holdfast_saga_signal" (incarnation, number);
 create index "holdfast_saga_signal_unread" on "holdfast_saga_signal" (unread_in, number) where unread_in is not null;
-create table "holdfast_saga_schedule" (name text primary key, last_tick_ms bigint not null, cron text not null, timezone text not null, saga_name text not null default '', runners text not null default '[]', run_id text, requested_at_ms bigint);
-create table "holdfast_saga_runner" (name text not null, owner text not null, primary key (name, owner));
+create table "holdfast_saga_schedule" (
+  name text primary key,
+  last_tick_ms bigint not null,
+  cron text not null,
+  timezone text not null,
+  saga_name text not null default '',
+  runners text not null default '[]',
+  run_id text,
+  requested_at_ms bigint
+);
+create table "holdfast_saga_runner" (
+  name text not null,
+  owner text not null,
+  primary key (name, owner)
+);
 create index "holdfast_saga_runner_owner" on "holdfast_saga_runner" (owner);
-create table "holdfast_saga_rate_window" (flow_key text primary key, window_at_ms bigint not null, window_ms bigint not null, used integer not null);
+create table "holdfast_saga_rate_window" (
+  flow_key text primary key,
+  window_at_ms bigint not null,
+  window_ms bigint not null,
+  used integer not null
+);
 create index "holdfast_saga_rate_window_expiry" on "holdfast_saga_rate_window" ((window_at_ms + window_ms));
-create function "holdfast_saga_assert" (held bigint, written bigint) returns integer language plpgsql as $holdfast$
+create function "holdfast_saga_assert" (held bigint, written bigint) returns integer
+language plpgsql as $holdfast$
 begin
-  if held = 0 then raise 'the saga belongs to another runner now' using errcode = '55H01'; end if;
-  if written = 0 then raise 'another attempt has finished the step' using errcode = '55H02'; end if;
+  if held = 0 then
+    raise 'the saga belongs to another runner now' using errcode = '55H01';
+  end if;
+  if written = 0 then
+    raise 'another attempt has finished the step' using errcode = '55H02';
+  end if;
   return 1;
 end $holdfast$;
 create function "holdfast_saga_lock_limits" (saga_name text, lock_id bigint) returns text[]
@@ -479,7 +838,8 @@ create table "holdfast_replica_record" (
   primary key (collection, record_key)
 );
 create index "holdfast_replica_record_hash" on "holdfast_replica_record" (key_hash, digest);
-create index "holdfast_replica_record_dead" on "holdfast_replica_record" ((changed_at_ms + retention_ms)) where dead = 1;
+create index "holdfast_replica_record_dead" on "holdfast_replica_record" ((changed_at_ms + retention_ms))
+  where dead = 1;
 create table "holdfast_replica_member" (
   replica text primary key,
   is_self integer not null default 0,
@@ -506,11 +866,34 @@ create index "holdfast_replica_conflict_at" on "holdfast_replica_conflict" (at_m
 create index "holdfast_replica_conflict_of" on "holdfast_replica_conflict" (collection, at_ms, id);
 create index "holdfast_replica_conflict_key" on "holdfast_replica_conflict" (record_key, at_ms, id);
 create index "holdfast_replica_conflict_expiry" on "holdfast_replica_conflict" ((at_ms + retention_ms));
-create table "holdfast_replica_ack" (change_id text not null, replica text not null, at_ms bigint not null, primary key (change_id, replica));
+create table "holdfast_replica_ack" (
+  change_id text not null,
+  replica text not null,
+  at_ms bigint not null,
+  primary key (change_id, replica)
+);
 create index "holdfast_replica_ack_at" on "holdfast_replica_ack" (at_ms);
-create table "holdfast_audit" (id text primary key, at_ms bigint not null, actor text not null, action_name text not null, target text not null, state text not null, totals text not null, results text not null, progress text, selection text, sent text);
+create table "holdfast_audit" (
+  id text primary key,
+  at_ms bigint not null,
+  actor text not null,
+  action_name text not null,
+  target text not null,
+  state text not null,
+  totals text not null,
+  results text not null,
+  progress text,
+  selection text,
+  sent text
+);
 create index "holdfast_audit_state" on "holdfast_audit" (state, at_ms, id);
-create table "holdfast_history" (slot integer primary key, minute_no bigint not null, handled bigint not null, failed bigint not null, longest_wait bigint not null);
+create table "holdfast_history" (
+  slot integer primary key,
+  minute_no bigint not null,
+  handled bigint not null,
+  failed bigint not null,
+  longest_wait bigint not null
+);
 create table "holdfast_placement" (subject text primary key, value text not null);
 perform set_config('citus.' || key, value, true) from json_each_text(former_settings) where value is not null;
 end;
@@ -520,19 +903,29 @@ perform set_config('lock_timeout', former_timeout, true);
 end $holdfast_$;
 --> statement-breakpoint
 do $holdfast__$
-declare found_table regclass; failure text; began timestamptz; former_timeout text := current_setting('lock_timeout');
-create_anchors text := $holdfast_$
+declare
+  found_table regclass;
+  failure text;
+  began timestamptz;
+  former_timeout text := current_setting('lock_timeout');
+  create_anchors text := $holdfast_$
 do $holdfast$
-declare former_settings json := (select json_object_agg(key, current_setting('citus.' || key, true)) from json_each_text('{"enable_ddl_propagation":"on","enable_schema_based_sharding":"off","use_citus_managed_tables":"off","multi_shard_modify_mode":"sequential","shard_replication_factor":"1"}'));
+declare former_settings json := (
+  select json_object_agg(key, current_setting('citus.' || key, true))
+  from json_each_text('{"enable_ddl_propagation":"on","enable_schema_based_sharding":"off","use_citus_managed_tables":"off","multi_shard_modify_mode":"sequential","shard_replication_factor":"1"}')
+);
 begin
-perform set_config('citus.' || key, value, true) from json_each_text('{"enable_ddl_propagation":"on","enable_schema_based_sharding":"off","use_citus_managed_tables":"off","multi_shard_modify_mode":"sequential","shard_replication_factor":"1"}') where former_settings ->> key is not null;
+perform set_config('citus.' || key, value, true)
+  from json_each_text('{"enable_ddl_propagation":"on","enable_schema_based_sharding":"off","use_citus_managed_tables":"off","multi_shard_modify_mode":"sequential","shard_replication_factor":"1"}')
+  where former_settings ->> key is not null;
 perform pg_advisory_xact_lock(7165063410257822);
 if not exists (select from pg_namespace where nspname = 'holdfast_citus') then create schema holdfast_citus;
 grant usage on schema holdfast_citus to public;
 create table holdfast_citus.anchor (k integer);
 alter table holdfast_citus.anchor replica identity full;
 grant select, delete on holdfast_citus.anchor to public;
-perform create_distributed_table('holdfast_citus.anchor', 'k', colocate_with => 'none', shard_count => greatest(32, (select count(*)::integer from pg_dist_node)));
+perform create_distributed_table('holdfast_citus.anchor', 'k', colocate_with => 'none',
+  shard_count => greatest(32, (select count(*)::integer from pg_dist_node)));
 create table holdfast_citus.coordinator_anchor (k integer);
 alter table holdfast_citus.coordinator_anchor replica identity full;
 grant select, delete on holdfast_citus.coordinator_anchor to public;
@@ -557,30 +950,49 @@ elsif to_regclass('holdfast_citus.anchor') is null then
   if found then raise exception '%', failure; end if;
 end if;
 began := clock_timestamp();
-declare former_settings json := (select json_object_agg(key, current_setting('citus.' || key, true)) from json_each_text('{"enable_ddl_propagation":"off","enable_schema_based_sharding":"off","use_citus_managed_tables":"off"}'));
+declare former_settings json := (
+  select json_object_agg(key, current_setting('citus.' || key, true))
+  from json_each_text('{"enable_ddl_propagation":"off","enable_schema_based_sharding":"off","use_citus_managed_tables":"off"}')
+);
 begin
-perform set_config('citus.' || key, value, true) from json_each_text('{"enable_ddl_propagation":"off","enable_schema_based_sharding":"off","use_citus_managed_tables":"off"}') where former_settings ->> key is not null;
+perform set_config('citus.' || key, value, true)
+  from json_each_text('{"enable_ddl_propagation":"off","enable_schema_based_sharding":"off","use_citus_managed_tables":"off"}')
+  where former_settings ->> key is not null;
 create or replace function "holdfast_anchor"() returns trigger language plpgsql as $holdfast$
-declare anchor regclass; shard_id bigint; shard regclass; scans bigint; key integer := 0;
+declare
+  anchor regclass;
+  shard_id bigint;
+  shard regclass;
+  scans bigint;
+  key integer := 0;
 begin
-perform set_config('holdfast.anchored', 'on', true);
-select logicalrelid, shardid into anchor, shard_id from pg_dist_shard join pg_dist_placement using (shardid) join pg_dist_local_group using (groupid)
-  where logicalrelid in (to_regclass('holdfast_citus.anchor'), to_regclass('holdfast_citus.coordinator_anchor')) limit 1;
-if found then
-  while get_shard_id_for_distribution_column(anchor, key) <> shard_id loop key := key + 1; end loop;
-  shard := to_regclass(anchor::text || '_' || shard_id);
-  scans := pg_stat_get_xact_numscans(shard);
-  execute format('delete from %s where k = %s', anchor, key);
-  if pg_stat_get_xact_numscans(shard) > scans then return null; end if;
-end if;
-delete from holdfast_citus.anchor;
-return null;
+  perform set_config('holdfast.anchored', 'on', true);
+  select logicalrelid, shardid into anchor, shard_id
+  from pg_dist_shard join pg_dist_placement using (shardid) join pg_dist_local_group using (groupid)
+  where logicalrelid in (to_regclass('holdfast_citus.anchor'), to_regclass('holdfast_citus.coordinator_anchor'))
+  limit 1;
+  if found then
+    while get_shard_id_for_distribution_column(anchor, key) <> shard_id loop
+      key := key + 1;
+    end loop;
+    shard := to_regclass(anchor::text || '_' || shard_id);
+    scans := pg_stat_get_xact_numscans(shard);
+    execute format('delete from %s where k = %s', anchor, key);
+    if pg_stat_get_xact_numscans(shard) > scans then
+      return null;
+    end if;
+  end if;
+  delete from holdfast_citus.anchor;
+  return null;
 end $holdfast$;
 for found_table in select c.oid from pg_class c where c.relkind = 'r' and starts_with(c.relname, 'holdfast_')
     and c.relnamespace = (select relnamespace from pg_class where oid = to_regclass('"holdfast_schema"')) and c.relname <> 'holdfast_two_phase_receipt'
     and not exists (select from pg_trigger where tgrelid = c.oid and tgname = 'holdfast_anchor') loop
-  perform set_config('lock_timeout', greatest(1, 900 - date_part('epoch', clock_timestamp() - began) * 1000)::integer::text, true);
-  execute format('create trigger holdfast_anchor before insert or update or delete on %s when (current_setting(''holdfast.anchored'', true) is distinct from ''on'') execute function %s()', found_table, '"holdfast_anchor"');
+  perform set_config('lock_timeout',
+    greatest(1, 900 - date_part('epoch', clock_timestamp() - began) * 1000)::integer::text, true);
+  execute format('create trigger holdfast_anchor before insert or update or delete on %s
+    when (current_setting(''holdfast.anchored'', true) is distinct from ''on'')
+    execute function %s()', found_table, '"holdfast_anchor"');
 end loop;
 perform set_config('citus.' || key, value, true) from json_each_text(former_settings) where value is not null;
 end;

@@ -1,18 +1,48 @@
 create table if not exists "holdfast_schema" (id integer primary key, version integer not null, readable_from integer not null);
 --> statement-breakpoint
-create table if not exists "holdfast_lease" (scope text not null, name text not null, owner text not null, epoch integer not null, until_ms integer not null, ttl_ms integer not null default 10000, heartbeat text, primary key (scope, name)) without rowid;
+create table if not exists "holdfast_lease" (
+  scope text not null,
+  name text not null,
+  owner text not null,
+  epoch integer not null,
+  until_ms integer not null,
+  ttl_ms integer not null default 10000,
+  heartbeat text,
+  primary key (scope, name)
+) without rowid;
 --> statement-breakpoint
 create index if not exists "holdfast_lease_member" on "holdfast_lease" (name) where name = owner;
 --> statement-breakpoint
-create table if not exists "holdfast_heartbeat" (id text not null, beat integer not null, until_ms integer not null, ttl_ms integer not null, primary key (id, beat));
+create table if not exists "holdfast_heartbeat" (
+  id text not null,
+  beat integer not null,
+  until_ms integer not null,
+  ttl_ms integer not null,
+  primary key (id, beat)
+);
 --> statement-breakpoint
-create table if not exists "holdfast_idempotency_record" (scope text not null, id text not null, phase text not null, epoch integer not null, result text, recorded_at_ms integer not null, retention_ms integer not null default 604800000, primary key (scope, id, phase)) without rowid;
+create table if not exists "holdfast_idempotency_record" (
+  scope text not null,
+  id text not null,
+  phase text not null,
+  epoch integer not null,
+  result text,
+  recorded_at_ms integer not null,
+  retention_ms integer not null default 604800000,
+  primary key (scope, id, phase)
+) without rowid;
 --> statement-breakpoint
-create index if not exists "holdfast_idempotency_record_expiry" on "holdfast_idempotency_record" ((recorded_at_ms + retention_ms)) where scope not like 'participant/saga/%';
+create index if not exists "holdfast_idempotency_record_expiry" on "holdfast_idempotency_record" ((recorded_at_ms + retention_ms))
+  where scope not like 'participant/saga/%';
 --> statement-breakpoint
-create index if not exists "holdfast_idempotency_record_barrier" on "holdfast_idempotency_record" (scope, (recorded_at_ms + retention_ms)) where scope like 'participant/saga/%';
+create index if not exists "holdfast_idempotency_record_barrier" on "holdfast_idempotency_record" (scope, (recorded_at_ms + retention_ms))
+  where scope like 'participant/saga/%';
 --> statement-breakpoint
-create table if not exists "holdfast_fence" (resource text primary key, token integer not null, holder text not null) without rowid;
+create table if not exists "holdfast_fence" (
+  resource text primary key,
+  token integer not null,
+  holder text not null
+) without rowid;
 --> statement-breakpoint
 create table if not exists "holdfast_outbox" (
   sequence integer primary key autoincrement,
@@ -103,59 +133,170 @@ create index if not exists "holdfast_dead_letter_cause" on "holdfast_dead_letter
 --> statement-breakpoint
 create index if not exists "holdfast_dead_letter_key" on "holdfast_dead_letter" (substr(message_key, 1, 200), failed_at_ms, id);
 --> statement-breakpoint
-create index if not exists "holdfast_dead_letter_retry" on "holdfast_dead_letter" (source, topic, failed_at_ms) where retry_requested = 1;
+create index if not exists "holdfast_dead_letter_retry" on "holdfast_dead_letter" (source, topic, failed_at_ms)
+  where retry_requested = 1;
 --> statement-breakpoint
-create index if not exists "holdfast_dead_letter_in_order" on "holdfast_dead_letter" (source, topic, partition_no) where is_overtaken = 0;
+create index if not exists "holdfast_dead_letter_in_order" on "holdfast_dead_letter" (source, topic, partition_no)
+  where is_overtaken = 0;
 --> statement-breakpoint
-create table if not exists "holdfast_inbox_attempt" (scope text not null, id text not null, phase text not null, attempts integer not null, started_at_ms integer not null, primary key (scope, id, phase)) without rowid;
+create table if not exists "holdfast_inbox_attempt" (
+  scope text not null,
+  id text not null,
+  phase text not null,
+  attempts integer not null,
+  started_at_ms integer not null,
+  primary key (scope, id, phase)
+) without rowid;
 --> statement-breakpoint
 create index if not exists "holdfast_inbox_attempt_started" on "holdfast_inbox_attempt" (started_at_ms);
 --> statement-breakpoint
-create table if not exists "holdfast_inbox_session" (scope text not null, partition_no integer not null, owner text not null, primary key (scope, partition_no));
+create table if not exists "holdfast_inbox_session" (
+  scope text not null,
+  partition_no integer not null,
+  owner text not null,
+  primary key (scope, partition_no)
+);
 --> statement-breakpoint
-create table if not exists "holdfast_inbox_parked" (scope text not null, topic text not null, partition_no integer not null, key_queue text not null, sequence integer not null, attempt integer not null, parked_at_ms integer not null, due_at_ms integer not null, published_at_ms text not null, message_id text not null, message_key text, headers text not null, payload text not null, error text, request text, primary key (message_id, scope, topic));
+create table if not exists "holdfast_inbox_parked" (
+  scope text not null,
+  topic text not null,
+  partition_no integer not null,
+  key_queue text not null,
+  sequence integer not null,
+  attempt integer not null,
+  parked_at_ms integer not null,
+  due_at_ms integer not null,
+  published_at_ms text not null,
+  message_id text not null,
+  message_key text,
+  headers text not null,
+  payload text not null,
+  error text,
+  request text,
+  primary key (message_id, scope, topic)
+);
 --> statement-breakpoint
 create index if not exists "holdfast_inbox_parked_key_queue" on "holdfast_inbox_parked" (partition_no, scope, topic, key_queue, sequence);
 --> statement-breakpoint
 create index if not exists "holdfast_inbox_parked_request" on "holdfast_inbox_parked" (scope) where request is not null;
 --> statement-breakpoint
-create table if not exists "holdfast_queue_head" (id integer primary key, next_offset integer not null default 0, broker text) without rowid;
+create table if not exists "holdfast_queue_head" (
+  id integer primary key,
+  next_offset integer not null default 0,
+  broker text
+) without rowid;
 --> statement-breakpoint
-create table if not exists "holdfast_queue_topic" (topic text primary key, removed integer not null, first_offset integer not null default 0);
+create table if not exists "holdfast_queue_topic" (
+  topic text primary key,
+  removed integer not null,
+  first_offset integer not null default 0
+);
 --> statement-breakpoint
 create index if not exists "holdfast_queue_topic_swept" on "holdfast_queue_topic" (topic) where first_offset > 0;
 --> statement-breakpoint
-create table if not exists "holdfast_queue_group" (id integer primary key, topic text not null, group_name text not null, partitions integer not null, unique (topic, group_name));
+create table if not exists "holdfast_queue_group" (
+  id integer primary key,
+  topic text not null,
+  group_name text not null,
+  partitions integer not null,
+  unique (topic, group_name)
+);
 --> statement-breakpoint
-create table if not exists "holdfast_consumer" (topic text not null, name text not null, group_name text not null, renames integer not null default 0, deployed_at_ms integer, removed_at_offset integer, primary key (topic, name));
+create table if not exists "holdfast_consumer" (
+  topic text not null,
+  name text not null,
+  group_name text not null,
+  renames integer not null default 0,
+  deployed_at_ms integer,
+  removed_at_offset integer,
+  primary key (topic, name)
+);
 --> statement-breakpoint
-create table if not exists "holdfast_queue_message" (log_offset integer not null, published_at_ms integer not null, appended_at_ms integer not null, partition_no smallint not null, has_random_id smallint not null default 0, topic text not null, message_id text not null, message_key text, payload text not null, headers text, primary key (topic, log_offset)) without rowid;
+create table if not exists "holdfast_queue_message" (
+  log_offset integer not null,
+  published_at_ms integer not null,
+  appended_at_ms integer not null,
+  partition_no smallint not null,
+  has_random_id smallint not null default 0,
+  topic text not null,
+  message_id text not null,
+  message_key text,
+  payload text not null,
+  headers text,
+  primary key (topic, log_offset)
+) without rowid;
 --> statement-breakpoint
 create index if not exists "holdfast_queue_message_end" on "holdfast_queue_message" (topic, (appended_at_ms + case when (case when json_valid(headers) then headers ->> '$."holdfast-retention"' end) glob '[0-9]*,[0-9]*'
-    then cast(substr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), instr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), ',') + 1) as integer) end)) where appended_at_ms + case when (case when json_valid(headers) then headers ->> '$."holdfast-retention"' end) glob '[0-9]*,[0-9]*'
+    then cast(substr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), instr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), ',') + 1) as integer) end))
+  where appended_at_ms + case when (case when json_valid(headers) then headers ->> '$."holdfast-retention"' end) glob '[0-9]*,[0-9]*'
     then cast(substr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), instr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), ',') + 1) as integer) end is not null;
 --> statement-breakpoint
-create table if not exists "holdfast_queue_pending" (group_id integer not null, log_offset integer not null, appended_at_ms integer not null, partition_no integer not null, primary key (group_id, partition_no, log_offset)) without rowid;
+create table if not exists "holdfast_queue_pending" (
+  group_id integer not null,
+  log_offset integer not null,
+  appended_at_ms integer not null,
+  partition_no integer not null,
+  primary key (group_id, partition_no, log_offset)
+) without rowid;
 --> statement-breakpoint
-create table if not exists "holdfast_two_phase_log" (name text primary key, id text not null, verified text not null default '{}', pruned_before_ms integer not null default 0) without rowid;
+create table if not exists "holdfast_two_phase_log" (
+  name text primary key,
+  id text not null,
+  verified text not null default '{}',
+  pruned_before_ms integer not null default 0
+) without rowid;
 --> statement-breakpoint
-create table if not exists "holdfast_two_phase" (id text primary key, log text not null, decision text not null, participants text not null, decided_by text not null, begun_at_ms integer not null, decided_at_ms integer not null, finished_at_ms integer, lost_in text, xid integer, retention_ms integer not null default 3600000) without rowid;
+create table if not exists "holdfast_two_phase" (
+  id text primary key,
+  log text not null,
+  decision text not null,
+  participants text not null,
+  decided_by text not null,
+  begun_at_ms integer not null,
+  decided_at_ms integer not null,
+  finished_at_ms integer,
+  lost_in text,
+  xid integer,
+  retention_ms integer not null default 3600000
+) without rowid;
 --> statement-breakpoint
 create index if not exists "holdfast_two_phase_open" on "holdfast_two_phase" (log, begun_at_ms, id) where finished_at_ms is null;
 --> statement-breakpoint
-create index if not exists "holdfast_two_phase_finished" on "holdfast_two_phase" (log, decision, begun_at_ms, id) where finished_at_ms is not null;
+create index if not exists "holdfast_two_phase_finished" on "holdfast_two_phase" (log, decision, begun_at_ms, id)
+  where finished_at_ms is not null;
 --> statement-breakpoint
 create index if not exists "holdfast_two_phase_expiry" on "holdfast_two_phase" ((begun_at_ms + retention_ms)) where decision = 'abort' and finished_at_ms is not null;
 --> statement-breakpoint
-create table if not exists "holdfast_two_phase_receipt" (log text not null, participant text not null, begun_at_ms integer not null, id text not null, primary key (log, participant, begun_at_ms, id)) without rowid;
+create table if not exists "holdfast_two_phase_receipt" (
+  log text not null,
+  participant text not null,
+  begun_at_ms integer not null,
+  id text not null,
+  primary key (log, participant, begun_at_ms, id)
+) without rowid;
 --> statement-breakpoint
-create table if not exists "holdfast_two_phase_pruned" (log text not null, participant text not null, before_ms integer not null, primary key (log, participant)) without rowid;
+create table if not exists "holdfast_two_phase_pruned" (
+  log text not null,
+  participant text not null,
+  before_ms integer not null,
+  primary key (log, participant)
+) without rowid;
 --> statement-breakpoint
-create table if not exists "holdfast_lock" (name text primary key, token integer not null, entries text not null, changed_ms integer not null) without rowid;
+create table if not exists "holdfast_lock" (
+  name text primary key,
+  token integer not null,
+  entries text not null,
+  changed_ms integer not null
+) without rowid;
 --> statement-breakpoint
 create index if not exists "holdfast_lock_held" on "holdfast_lock" (name) where entries <> '[]';
 --> statement-breakpoint
-create table if not exists "holdfast_id_counter" (name text not null, instance integer not null, next_sequence integer not null, primary key (name, instance)) without rowid;
+create table if not exists "holdfast_id_counter" (
+  name text not null,
+  instance integer not null,
+  next_sequence integer not null,
+  primary key (name, instance)
+) without rowid;
 --> statement-breakpoint
 create table if not exists "holdfast_saga" (
   incarnation integer not null,
@@ -220,19 +361,24 @@ create table if not exists "holdfast_saga" (
 --> statement-breakpoint
 create index if not exists "holdfast_saga_poll" on "holdfast_saga" (name, poll_at_ms) where poll_at_ms is not null and urgency >= 0;
 --> statement-breakpoint
-create index if not exists "holdfast_saga_flow_key" on "holdfast_saga" (name, flow_key) where flow_key is not null and held_epoch is not null;
+create index if not exists "holdfast_saga_flow_key" on "holdfast_saga" (name, flow_key)
+  where flow_key is not null and held_epoch is not null;
 --> statement-breakpoint
 create index if not exists "holdfast_saga_urgency" on "holdfast_saga" (name, urgency, poll_at_ms) where poll_at_ms is not null;
 --> statement-breakpoint
-create index if not exists "holdfast_saga_limited" on "holdfast_saga" (name, urgency, flow_key, poll_at_ms) where poll_at_ms is not null and flow_key is not null;
+create index if not exists "holdfast_saga_limited" on "holdfast_saga" (name, urgency, flow_key, poll_at_ms)
+  where poll_at_ms is not null and flow_key is not null;
 --> statement-breakpoint
-create unique index if not exists "holdfast_saga_debounce" on "holdfast_saga" (name, debounce_key, (case when begun + is_burst_closed = 0 then 0 end)) where debounce_key is not null and ended_at_ms is null;
+create unique index if not exists "holdfast_saga_debounce" on "holdfast_saga" (name, debounce_key, (case when begun + is_burst_closed = 0 then 0 end))
+  where debounce_key is not null and ended_at_ms is null;
 --> statement-breakpoint
-create unique index if not exists "holdfast_saga_unique" on "holdfast_saga" (name, unique_key) where unique_key is not null and ended_at_ms is null;
+create unique index if not exists "holdfast_saga_unique" on "holdfast_saga" (name, unique_key)
+  where unique_key is not null and ended_at_ms is null;
 --> statement-breakpoint
 create index if not exists "holdfast_saga_key" on "holdfast_saga" (saga_key, started_at_ms, id) where saga_key is not null;
 --> statement-breakpoint
-create index if not exists "holdfast_saga_deadline" on "holdfast_saga" (name, deadline_at_ms) where deadline_at_ms is not null and poll_at_ms is not null and cancel = 0;
+create index if not exists "holdfast_saga_deadline" on "holdfast_saga" (name, deadline_at_ms)
+  where deadline_at_ms is not null and poll_at_ms is not null and cancel = 0;
 --> statement-breakpoint
 create index if not exists "holdfast_saga_interrupted" on "holdfast_saga" (name) where interruptions >= 3;
 --> statement-breakpoint
@@ -286,13 +432,31 @@ create index if not exists "holdfast_saga_signal_order" on "holdfast_saga_signal
 --> statement-breakpoint
 create index if not exists "holdfast_saga_signal_unread" on "holdfast_saga_signal" (unread_in, number) where unread_in is not null;
 --> statement-breakpoint
-create table if not exists "holdfast_saga_schedule" (name text primary key, last_tick_ms integer not null, cron text not null, timezone text not null, saga_name text not null default '', runners text not null default '[]', run_id text, requested_at_ms integer) without rowid;
+create table if not exists "holdfast_saga_schedule" (
+  name text primary key,
+  last_tick_ms integer not null,
+  cron text not null,
+  timezone text not null,
+  saga_name text not null default '',
+  runners text not null default '[]',
+  run_id text,
+  requested_at_ms integer
+) without rowid;
 --> statement-breakpoint
-create table if not exists "holdfast_saga_runner" (name text not null, owner text not null, primary key (name, owner)) without rowid;
+create table if not exists "holdfast_saga_runner" (
+  name text not null,
+  owner text not null,
+  primary key (name, owner)
+) without rowid;
 --> statement-breakpoint
 create index if not exists "holdfast_saga_runner_owner" on "holdfast_saga_runner" (owner);
 --> statement-breakpoint
-create table if not exists "holdfast_saga_rate_window" (flow_key text primary key, window_at_ms integer not null, window_ms integer not null, used integer not null) without rowid;
+create table if not exists "holdfast_saga_rate_window" (
+  flow_key text primary key,
+  window_at_ms integer not null,
+  window_ms integer not null,
+  used integer not null
+) without rowid;
 --> statement-breakpoint
 create index if not exists "holdfast_saga_rate_window_expiry" on "holdfast_saga_rate_window" ((window_at_ms + window_ms));
 --> statement-breakpoint
@@ -327,7 +491,8 @@ create table if not exists "holdfast_replica_record" (
 --> statement-breakpoint
 create index if not exists "holdfast_replica_record_hash" on "holdfast_replica_record" (key_hash, digest);
 --> statement-breakpoint
-create index if not exists "holdfast_replica_record_dead" on "holdfast_replica_record" ((changed_at_ms + retention_ms)) where dead = 1;
+create index if not exists "holdfast_replica_record_dead" on "holdfast_replica_record" ((changed_at_ms + retention_ms))
+  where dead = 1;
 --> statement-breakpoint
 create table if not exists "holdfast_replica_member" (
   replica text primary key,
@@ -362,15 +527,38 @@ create index if not exists "holdfast_replica_conflict_key" on "holdfast_replica_
 --> statement-breakpoint
 create index if not exists "holdfast_replica_conflict_expiry" on "holdfast_replica_conflict" ((at_ms + retention_ms));
 --> statement-breakpoint
-create table if not exists "holdfast_replica_ack" (change_id text not null, replica text not null, at_ms integer not null, primary key (change_id, replica)) without rowid;
+create table if not exists "holdfast_replica_ack" (
+  change_id text not null,
+  replica text not null,
+  at_ms integer not null,
+  primary key (change_id, replica)
+) without rowid;
 --> statement-breakpoint
 create index if not exists "holdfast_replica_ack_at" on "holdfast_replica_ack" (at_ms);
 --> statement-breakpoint
-create table if not exists "holdfast_audit" (id text primary key, at_ms integer not null, actor text not null, action_name text not null, target text not null, state text not null, totals text not null, results text not null, progress text, selection text, sent text);
+create table if not exists "holdfast_audit" (
+  id text primary key,
+  at_ms integer not null,
+  actor text not null,
+  action_name text not null,
+  target text not null,
+  state text not null,
+  totals text not null,
+  results text not null,
+  progress text,
+  selection text,
+  sent text
+);
 --> statement-breakpoint
 create index if not exists "holdfast_audit_state" on "holdfast_audit" (state, at_ms, id);
 --> statement-breakpoint
-create table if not exists "holdfast_history" (slot integer primary key, minute_no integer not null, handled integer not null, failed integer not null, longest_wait integer not null);
+create table if not exists "holdfast_history" (
+  slot integer primary key,
+  minute_no integer not null,
+  handled integer not null,
+  failed integer not null,
+  longest_wait integer not null
+);
 --> statement-breakpoint
 create table if not exists "holdfast_placement" (subject text primary key, value text not null) without rowid;
 --> statement-breakpoint
