@@ -1,12 +1,6 @@
 /**
  * The one loop that serves all subscriptions of a queue in this process, and moves its outbox. step.ts has
- * the statement. The loop runs a step:
- *
- * - immediately while there is a backlog;
- * - after a commit in this process or a notification, but at most every `PACE_MS`, so that one step serves many
- *   commits;
- * - as a poll. Polls find the messages of publishers that do not notify, or whose notifications do not arrive.
- *   While polls find such messages, their interval shrinks to `minPollIntervalMs`.
+ * the statement, and step-planner.ts decides when it runs and what it does.
  *
  * A commit wakes only the leading mover. The notice of its move names the subscriptions with new messages, and
  * only those read. It also has the range of offsets, so that a missed notice shows as a gap. Other movers step in
@@ -19,10 +13,8 @@
 import { randomUUID } from 'node:crypto'
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
-import { backoffMs } from '../../core/time/backoff.ts'
-import { PollInterval } from '../../core/time/poll-interval.ts'
 import { Wakeup } from '../../core/time/wakeup.ts'
-import { type Life, RETRY_BACKOFF } from '../../primitives/worker/background.ts'
+import type { Life } from '../../primitives/worker/background.ts'
 import { DueFloor } from '../../primitives/worker/due-floor.ts'
 import { WATCHED_POLL_MS, watchIdle } from '../../primitives/worker/idle-watch.ts'
 import { namesOf } from '../../store/migrations/ddl.ts'
@@ -32,22 +24,21 @@ import { sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import type { LocalRelay } from '../local-relays.ts'
 import { listenForCommits, QUEUE_NOTICE } from '../outbox/announcements.ts'
-import { FULL_CHECK_MS } from '../outbox/floor.ts'
 import { moveDue } from '../outbox/relay/due-work.ts'
 import { type DueTimes, readDueTimes } from '../outbox/relay/relay-statements.ts'
 import { OUTBOX_PARTITIONS } from '../outbox/tables.ts'
 import { eraOfQueue } from './functions.ts'
 import { otherRoute } from './route.ts'
-import { type LogRow, needsStep, type StepRequest, type StepSummary, step } from './step.ts'
+import { type LogRow, needsStep, type StepRequest, step } from './step.ts'
+import {
+  type BegunStep,
+  type LoopRole,
+  StepPlanner,
+  type StepResult,
+  type StepTasks,
+} from './step-planner.ts'
 import type { QueueSubscription } from './subscription.ts'
 
-const PACE_MS = 10
-/** After a step with this many messages, the pause is twice as long. Steps then compete with handlers. */
-const BUSY_FROM = 4
-/** The interval between checks. It is shorter than the idle poll, so that each of those is a check. */
-const CHECK_MS = 900
-/** A check raises the floors of the outbox, so it also follows after this many moved messages. */
-const CHECK_MESSAGES = 256
 /** The notice of a move: its first offset, the next offset, the place of the head, and the subscriptions. */
 const MOVED = /^queue \S+ (\d{1,18}) (\d{1,18}) (\(\d{1,9},\d{1,4}\)) (.*)$/
 const PARTITIONS = Array.from({ length: OUTBOX_PARTITIONS }, (_, i) => i)
@@ -74,22 +65,13 @@ export class QueueLoop implements LocalRelay {
   readonly #store: Store
   readonly #options: LoopOptions
   readonly #delayed: DueFloor
+  readonly #planner: StepPlanner
   readonly #wakeup = new Wakeup()
   #tail: StepRequest['tail']
   #head: StepRequest['head'] = { offset: '-1', place: null }
   #era: string | undefined
   #listener: Listening | undefined
   #unwatch: (() => void) | undefined
-  #isSearchDue = true
-  #isMoveDue = true
-  #heardOfMoveAtMs = Number.NEGATIVE_INFINITY
-  #movedSinceCheck = 0
-  #fullCheckAtMs = 0
-  #isWoken = true
-  #wokenAtMs = 0
-  #checkAtMs = 0
-  /** When the next delayed message is due. */
-  #dueAtMs = Number.POSITIVE_INFINITY
   #ackAtMs = Number.POSITIVE_INFINITY
   #acknowledging: Promise<void> = Promise.resolve()
 
@@ -97,6 +79,8 @@ export class QueueLoop implements LocalRelay {
     this.#store = store
     this.#options = options
     this.#delayed = new DueFloor(store, 'outbox_later')
+    const bounds = { minMs: options.minPollIntervalMs, maxMs: options.maxPollIntervalMs }
+    this.#planner = new StepPlanner(bounds, store.clock)
   }
 
   expect(): void {}
@@ -110,26 +94,28 @@ export class QueueLoop implements LocalRelay {
    * looks for delayed messages and lost commits.
    */
   wake(partitions?: readonly number[]): boolean {
-    if (partitions === undefined) this.#checkAtMs = 0
-    else if (this.#isFollowing) return false
-    this.#isMoveDue = true
-    this.#requestStep()
+    if (partitions !== undefined && this.#isFollowing) return false
+    this.#requestStep({ isMove: true, isCheck: partitions === undefined })
     return !this.#isFollowing
   }
 
   /** Requests a step that finds the new messages of all subscriptions. */
   search(): void {
-    this.#isSearchDue = true
-    this.#requestStep()
+    this.#requestStep({ isSearch: true })
   }
 
   get #isFollowing(): boolean {
     return this.#listener?.working === true && !this.mover?.isLeading
   }
 
-  #requestStep(): void {
-    if (!this.#isWoken) this.#wakeup.notify()
-    this.#isWoken = true
+  get #role(): LoopRole {
+    const isNotified = this.#listener?.working === true
+    return { isNotified, isFollowing: this.#isFollowing, hasMover: this.mover !== undefined }
+  }
+
+  #requestStep(tasks?: Partial<StepTasks>): void {
+    if (!this.#planner.isRequested) this.#wakeup.notify()
+    this.#planner.request(tasks)
   }
 
   #onNotice(notice: string | undefined): void {
@@ -142,7 +128,7 @@ export class QueueLoop implements LocalRelay {
   #onAppended(notice: string): void {
     const [, first, offset = '', place = null, names] = MOVED.exec(notice) ?? []
     this.#head = { offset: first === this.#head.offset ? offset : this.#head.offset, place }
-    if (names !== undefined) this.#heardOfMoveAtMs = this.#store.clock.monotonic()
+    if (names !== undefined) this.#planner.heardOfMove(this.#store.clock.monotonic())
     const named = new Set(names?.split(','))
     for (const subscription of this.subscriptions) {
       if (names !== undefined && !named.has(subscription.name)) continue
@@ -157,41 +143,28 @@ export class QueueLoop implements LocalRelay {
   }
 
   async run({ clock, stopping, aborting, log }: Life): Promise<void> {
-    const { minPollIntervalMs: minMs, maxPollIntervalMs: maxMs, isListening } = this.#options
-    const listener = isListening
+    const planner = this.#planner
+    const listener = this.isListening
       ? listenForCommits(this.#store, log, (notice) => this.#onNotice(notice))
       : undefined
     this.#listener = listener
     this.#era = undefined
-    this.#checkAtMs = 0
-    const polls = new PollInterval()
-    let [pausedUntilMs, failures, isMore] = [0, 0, false]
+    planner.restart()
     while (!stopping.aborted) {
       const nowMs = clock.monotonic()
       this.#storeAcknowledgmentsIfDue(nowMs)
-      const isBacklog = failures === 0 && (isMore || [...this.subscriptions].some(({ isHungry }) => isHungry))
-      const wantedAtMs = this.#isWoken ? 0 : Math.min(polls.nextAtMs, this.#dueAtMs)
-      const stepAtMs = isBacklog ? 0 : Math.max(wantedAtMs, pausedUntilMs)
+      const isHungry = [...this.subscriptions].some((subscription) => subscription.isHungry)
+      const stepAtMs = planner.nextAtMs(isHungry)
       if (stepAtMs - nowMs >= 1) {
         await this.#wakeup.wait(Math.min(stepAtMs, this.#ackAtMs) - nowMs, stopping)
         continue
       }
-      const isPoll = !isBacklog && !this.#isWoken
-      if (this.#isWoken) this.#wokenAtMs = nowMs
-      this.#isWoken = false
       this.#unwatch?.()
-      const result = await this.#step(nowMs, isPoll, aborting)
-      failures = result === undefined ? failures + 1 : 0
-      isMore = result?.isMore === true
-      const found = result?.found ?? 0
-      pausedUntilMs = this.#pauseAfter(nowMs, found, failures)
-      // A poll can be just ahead of a notification. That is no reason to poll faster.
-      const isAnnounced = listener?.working && (this.#isWoken || nowMs - this.#wokenAtMs < maxMs)
-      polls.recordPoll(isPoll && found > 0 && !isAnnounced, clock.monotonic(), {
-        minMs: this.mover !== undefined && this.#isFollowing ? maxMs : minMs,
-        maxMs,
-      })
-      this.#watchIfIdle(polls)
+      const begun = planner.begin(nowMs, isHungry)
+      const result = await this.#step(begun, aborting)
+      if (result === undefined) planner.failed(clock.monotonic(), this.#role)
+      else planner.succeeded(begun, result, clock.monotonic(), this.#role)
+      this.#watchIfIdle()
       // SQLite is synchronous, so a backlog would otherwise block timers and requests.
       if (this.#store.dialect.singleWriter) await new Promise(setImmediate)
     }
@@ -199,37 +172,26 @@ export class QueueLoop implements LocalRelay {
     await listener?.stop()
   }
 
-  #watchIfIdle(polls: PollInterval): void {
-    if (this.#isWoken || [...this.subscriptions].some(({ position }) => position.isWanted)) return
+  #watchIfIdle(): void {
+    const planner = this.#planner
+    if (planner.isRequested || [...this.subscriptions].some(({ position }) => position.isWanted)) return
     const store = this.#store
     const mayHaveWork = () => needsStep(store, this.mover?.outbox, this.#head, this.#delayed)
     const wake = (): void => {
-      this.#checkAtMs = 0
-      polls.pollNow()
+      planner.pollNow()
       this.notify()
     }
-    this.#unwatch = watchIdle({ store, mayHaveWork, wake }, polls.pauseMs)
-    if (this.#unwatch !== undefined) polls.nextAtMs += WATCHED_POLL_MS
-  }
-
-  /** Returns the earliest time for the next step, unless there is a backlog. */
-  #pauseAfter(startMs: number, found: number, failures: number): number {
-    const { clock } = this.#store
-    if (failures > 0) return clock.monotonic() + backoffMs(failures, RETRY_BACKOFF, clock)
-    return startMs + Math.min(found < BUSY_FROM ? PACE_MS : 2 * PACE_MS, this.#options.maxPollIntervalMs)
+    this.#unwatch = watchIdle({ store, mayHaveWork, wake }, planner.pollIntervalMs)
+    if (this.#unwatch !== undefined) planner.postponePoll(WATCHED_POLL_MS)
   }
 
   /** Returns undefined after a failure. */
-  async #step(
-    nowMs: number,
-    isPoll: boolean,
-    signal: AbortSignal,
-  ): Promise<{ found: number; isMore: boolean } | undefined> {
+  async #step(begun: BegunStep, signal: AbortSignal): Promise<StepResult | undefined> {
     const { mover } = this
     const subscriptions = [...this.subscriptions]
     try {
-      if (nowMs + 1 >= this.#dueAtMs) await this.#moveDelayed(signal)
-      const request = this.#nextRequest(subscriptions, nowMs, isPoll)
+      if (begun.hasDelayed) await this.#moveDelayed(signal)
+      const request = this.#nextRequest(subscriptions, begun)
       if (request.outbox !== null) await failpoint('queue.move.before')
       const send = (floorMs = 0) => step(this.#store, { ...request, floorMs }, { signal })
       const [summary, ...rows] = await (request.isCheck && request.outbox !== null
@@ -238,44 +200,30 @@ export class QueueLoop implements LocalRelay {
       if (summary.moved) await failpoint('queue.move.after')
       const era = this.#era
       this.#era = summary.era ?? era
-      if (request.isFull) this.#fullCheckAtMs = nowMs + FULL_CHECK_MS
       if (summary.is_lost || (era !== undefined && era !== this.#era))
         this.#fail(subscriptions, queueDataLost())
       else this.#deliver(subscriptions, request, rows)
-      this.#plan(summary)
+      const { moved, is_more, due_ms, end_offset, head_place = null } = summary
+      if (end_offset != null) this.#head = { offset: String(end_offset), place: head_place }
       mover?.report(summary.route === null ? undefined : otherRoute(summary.route))
-      return { found: Math.max(rows.length, summary.moved ?? 0), isMore: summary.is_more === true }
+      const dueInMs = due_ms === null ? null : Number(due_ms)
+      return { moved, read: rows.length, isMore: is_more === true, wasFull: request.isFull, dueInMs }
     } catch (error) {
       if (signal.aborted) return undefined
       this.#fail([...this.subscriptions], error)
       this.#era = undefined
-      this.wake()
       mover?.report(error)
       return undefined
     }
   }
 
-  #nextRequest(subscriptions: readonly QueueSubscription[], nowMs: number, isPoll: boolean): StepRequest {
-    const isCheck = nowMs >= this.#checkAtMs || this.#movedSinceCheck >= CHECK_MESSAGES
-    if (isCheck) [this.#checkAtMs, this.#movedSinceCheck] = [nowMs + CHECK_MS, 0]
-    const isFull = isCheck && nowMs >= this.#fullCheckAtMs
-    const isUnattended = (isPoll || isCheck) && nowMs - this.#heardOfMoveAtMs >= CHECK_MS
-    const moves = !this.#isFollowing || this.#isMoveDue || isUnattended
-    const isSearch = this.#isSearchDue || isPoll || isCheck || !this.#listener?.working
+  #nextRequest(subscriptions: readonly QueueSubscription[], begun: BegunStep): StepRequest {
+    const { isMove, isSearch, isCheck, isFull } = this.#planner.takeTasks(begun, this.#role)
     const positions = subscriptions.map(({ position }) => position)
     for (const subscription of subscriptions) subscription.isAnnounced = false
-    this.#isSearchDue = this.#isMoveDue = false
     const head = isFull ? { ...this.#head, offset: '-1' } : this.#head
-    const outbox = moves ? (this.mover?.outbox ?? null) : null
+    const outbox = isMove ? (this.mover?.outbox ?? null) : null
     return { outbox, sender: this.sender, isSearch, isCheck, isFull, head, tail: this.#tail, positions }
-  }
-
-  #plan({ moved, is_more, due_ms, end_offset, head_place = null }: StepSummary): void {
-    if (moved === null) this.#isWoken = true // the other mover may have missed the latest commits
-    if (moved === null || is_more) this.#isMoveDue = true
-    this.#movedSinceCheck += moved ?? 0
-    if (end_offset != null) this.#head = { offset: String(end_offset), place: head_place }
-    if (due_ms !== null) this.#dueAtMs = this.#store.clock.monotonic() + Number(due_ms)
   }
 
   #deliver(
@@ -304,9 +252,6 @@ export class QueueLoop implements LocalRelay {
 
   /** Moves one batch of due messages per partition to the outbox. The check that follows finds the rest. */
   async #moveDelayed(signal: AbortSignal): Promise<void> {
-    this.#dueAtMs = Number.POSITIVE_INFINITY
-    this.#checkAtMs = 0
-    this.#isMoveDue = true
     const name = this.mover?.outbox
     if (name === undefined) return
     for (const { partition_no, delayed_ms } of await this.#store.read<DueTimes>(
