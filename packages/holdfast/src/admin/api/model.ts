@@ -36,7 +36,7 @@ export type * from './model/work.ts'
  * other code, so browser code can use its types. Times are measured on the store's clock.
  *
  * Every method validates its argument, so a server may pass untrusted JSON. Invalid input throws
- * CONFIG_INVALID. A null result means that the item does not exist, or that its tables are not installed.
+ * CONFIG_INVALID. A null result means that the item does not exist, or that the database was never migrated.
  */
 export interface Admin {
   /** Names the database and the schema. */

@@ -1,17 +1,15 @@
 import { readInFlight, readUnsettled, type SagasInFlight } from '../../admin/api/queries/sagas-in-flight.ts'
+import { unlessDropped } from '../../admin/api/queries/unless-dropped.ts'
 import type { Store } from '../../store/store.ts'
 import { type DoctorFinding, ok, warning } from './finding.ts'
 
 type SagaFacts = SagasInFlight & { readonly unsettled?: readonly string[] }
 
-/** Returns undefined if the saga tables are not installed. */
-export async function readSagaFacts(store: Store): Promise<SagaFacts | undefined> {
-  try {
-    return { ...(await readInFlight(store)), unsettled: await readUnsettled(store) }
-  } catch (error) {
-    if ((error as { code?: string }).code === 'SCHEMA_VERSION_MISMATCH') return undefined
-    throw error
-  }
+export function readSagaFacts(store: Store): Promise<SagaFacts | undefined> {
+  return unlessDropped(async () => ({
+    ...(await readInFlight(store)),
+    unsettled: await readUnsettled(store),
+  }))
 }
 
 export function judgeSagas(facts: SagaFacts | undefined): DoctorFinding[] {

@@ -13,6 +13,7 @@ import { readLags } from './lag.ts'
 import { readInFlight, type SagasInFlight } from './sagas-in-flight.ts'
 import { type PreparedStatus, readPrepared, readTwoPhase, type TwoPhaseStatus } from './two-phase.ts'
 import { readUnattended, type Unattended } from './unattended.ts'
+import { unlessDropped } from './unless-dropped.ts'
 import { readWorkers } from './workers.ts'
 
 interface RetriedGroup {
@@ -36,28 +37,16 @@ export interface Status {
   readonly twoPhase: readonly TwoPhaseStatus[]
   readonly prepared: PreparedStatus
   readonly unattended: readonly Unattended[]
-  /** Undefined if the saga tables are not installed. */
+  /** Undefined if a table of the sagas was dropped. */
   readonly sagas: SagasInFlight | undefined
 }
 
-/** @throws SCHEMA_VERSION_MISMATCH if none of the tables exists */
+/** @throws SCHEMA_VERSION_MISMATCH if the database was never migrated */
 export async function readStatus(store: Store): Promise<Status> {
-  let missing: unknown
-  let found = false
-  /** Treats missing tables as empty, so that one dropped table does not hide the others. */
-  const part = async <T>(read: () => Promise<T[]>): Promise<T[]> => {
-    try {
-      const rows = await read()
-      found = true
-      return rows
-    } catch (error) {
-      if ((error as { code?: string }).code !== 'SCHEMA_VERSION_MISMATCH') throw error
-      missing ??= error
-      return []
-    }
-  }
+  await store.read(sql`select 1 from ${store.table('schema')}`)
+  const part = async <T>(read: () => Promise<T[]>): Promise<T[]> => (await unlessDropped(read)) ?? []
   const reader = await exactReader(store)
-  const status: Status = {
+  return {
     lags: await readLags((work) => part(() => work(reader))),
     outboxes: await part(() => readOutboxes(reader)),
     queueGroups: await part(() => readGroupStats(store)),
@@ -73,10 +62,8 @@ export async function readStatus(store: Store): Promise<Status> {
     twoPhase: await part(() => readTwoPhase(store)),
     prepared: await readPrepared(store),
     unattended: await readUnattended(store),
-    sagas: (await part(async () => [await readInFlight(store)]))[0],
+    sagas: await unlessDropped(() => readInFlight(store)),
   }
-  if (!found) throw missing
-  return status
 }
 
 async function readRetried(store: Store): Promise<RetriedGroup[]> {
