@@ -1,11 +1,10 @@
-import { audited } from '../../admin/api/actions/audit.ts'
-import { deleteFence, findFence, listFences } from '../../primitives/fence/stored-fences.ts'
-import { actorOf } from '../actor.ts'
+import { findFence, listFences } from '../../primitives/fence/stored-fences.ts'
 import { CliError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag } from '../command.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
 import { alignColumns } from '../text-table.ts'
 import { readLimit } from '../whole-number.ts'
+import { runAs, withAdmin } from '../with-admin.ts'
 
 const listCommand: Command = {
   name: 'fences list',
@@ -47,28 +46,22 @@ const resetCommand: Command = {
     { line: 'holdfast fences reset invoice:42', does: 'let the current holder write again' },
   ],
   run: (invocation) =>
-    withStore(invocation, async ({ store }) => {
+    withAdmin(invocation, async (admin, store) => {
       const resource = invocation.positionals[0] as string
       const dryRun = hasFlag(invocation, 'dry-run')
-      const entry = {
-        actor: actorOf(invocation),
-        action: 'fences.reset',
-        item: resource,
-        filter: { resource },
-      }
-      const fence = dryRun
-        ? await findFence(store, resource)
-        : await audited(
-            store,
-            entry,
-            () => deleteFence(store, resource),
-            (found) => (found ? 'done' : 'skipped'),
-          )
+      const fence = await findFence(store, resource)
       if (fence === undefined)
         throw new CliError(
           'NOT_FOUND',
           EXIT.problem,
           `fence "${resource}" does not exist: see "holdfast fences list"`,
+        )
+      const { ids } = await runAs(invocation, admin, { action: 'fences.reset', filter: { ids: [resource] } })
+      if (ids.length === 0)
+        throw new CliError(
+          'NOT_FOUND',
+          EXIT.problem,
+          `fence "${resource}" has just changed, and was not reset`,
         )
       const text = [
         `${dryRun ? 'would reset' : 'reset'} fence "${resource}": token ${fence.token} of ${fence.holder}`,

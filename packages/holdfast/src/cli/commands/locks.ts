@@ -1,14 +1,14 @@
-import { audited } from '../../admin/api/actions/audit.ts'
+import { adminOf } from '../../admin/api/admin.ts'
 import { toLockView } from '../../admin/api/queries/locks.ts'
 import type { LockEntryInfo, LockInfo } from '../../concurrency/lock/engine.ts'
 import { printAge } from '../../core/text/print-age.ts'
-import { actorOf } from '../actor.ts'
 import { CliError, usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag } from '../command.ts'
 import { LOCKS_OPTIONS } from '../locks/locks-address.ts'
 import { withLocks } from '../locks/open-locks.ts'
 import { alignColumns } from '../text-table.ts'
 import { readLimit } from '../whole-number.ts'
+import { runAs } from '../with-admin.ts'
 
 const listCommand: Command = {
   name: 'locks list',
@@ -89,12 +89,14 @@ const releaseCommand: Command = {
     }
     return withLocks(invocation, async (locks, store) => {
       const name = invocation.positionals[0] as string
-      const entry = { actor: actorOf(invocation), action: 'locks.release', item: name, filter: { name } }
-      const work = () => locks.forceRelease(name)
-      const info = await (store === undefined
-        ? work()
-        : audited(store, entry, work, (held) => (held ? 'done' : 'skipped')))
+      // A lock server has no audit log, which the action needs.
+      const info = await (store === undefined ? locks.forceRelease(name) : locks.show(name))
       if (info === undefined) throw notHeld(name)
+      if (store !== undefined) {
+        const admin = adminOf(store, { statementTimeoutMs: 30_000 })
+        const { ids } = await runAs(invocation, admin, { action: 'locks.release', filter: { name } })
+        if (ids.length === 0) throw notHeld(name)
+      }
       const text = info.holders.map(({ holder, token }) => `released ${name} of ${holder}, token ${token}`)
       return { exitCode: EXIT.ok, text, data: { released: toLockView(info) } }
     })
