@@ -6,17 +6,14 @@
  *    and a branch in `api/open-url.ts`. Add its name to `DialectName`.
  * 2. Define the tables. Add the database to `store/migrations/ddl.ts`. In `migration-sql.ts`,
  *    extend `versionSql`; `migrate` assumes transactional DDL. Then
- *    review the `tables.ts` of each capability (`tables/index.ts` lists them). Several have SQL for each
+ *    review the `tables.ts` of each capability (`admin/tables/index.ts` lists them). Several have SQL for each
  *    database.
  * 3. Extend the code that inspects SQL text: `store/sql/strip-quoted.ts` (quotes and comments) and
  *    `store/sql/forbidden-statements.ts`.
  * 4. Recognize the driver in the adapters of database libraries, in `integrations/libraries/`.
  * 5. Extend the code that tests `dialect.name`. The compiler reports few of these places, and most would
- *    send PostgreSQL's or SQLite's SQL to a third database. `git grep 'dialect\.name'` finds most:
- *    - `lock/store/statements.ts`, `outbox/outbox.ts`, `concurrency/optimistic/column.ts`
- *    - `admin/api/paging/groups.ts`, `admin/api/paging/reader.ts`, `admin/api/queries/sagas.ts`,
- *      `admin/api/paging/scan.ts`
- *    - `cli/missing-tables.ts`, `cli/status/measure-rates.ts`
+ *    send PostgreSQL's or SQLite's SQL to a third database. Find them with
+ *    `git grep -E "dialect(\.name)? [!=]==|\[dialect\]"`.
  * 6. Review the SQL that capabilities write directly. It uses syntax that PostgreSQL and SQLite share but
  *    MySQL lacks: RETURNING, ON CONFLICT, partial indexes and primary keys of type `text`.
  * 7. Accept the new address in `cli/open-store.ts`, and extend the commands that test its `kind`

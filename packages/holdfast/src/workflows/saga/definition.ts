@@ -494,30 +494,67 @@ export interface SagaContext<Tx = OwnTransaction> extends Common<SagaContext<Tx>
 
 /** The context after the pivot. If a step fails permanently here, the saga becomes stuck. */
 export interface ForwardContext<Tx = OwnTransaction> extends Common<ForwardContext<Tx>> {
+  /**
+   * Like `s.step`, without a compensation. Runs `work` at least once, always with the same `key`, and returns its stored result.
+   * @see Garcia-Molina and Salem, "Sagas" (1987), on forward recovery
+   * @example
+   * ```ts
+   * const after = await s.pivot('charge', ({ key }) => charge(order, key))
+   * await after.step('receipt', () => mail(order))
+   * ```
+   */
   step<Result>(
     name: string,
     work: (context: AttemptContext) => Result | PromiseLike<Result>,
     options?: ForwardOptions,
   ): Promise<Stored<Result>>
+  /**
+   * Like the other form, and passes `input` to `work`. The journal stores a hash of it, so that a replay detects a
+   * different input.
+   */
   step<const Input, Result>(
     name: string,
     input: Input,
     work: (context: AttemptContext & { readonly input: Input }) => Result | PromiseLike<Result>,
     options?: ForwardOptions,
   ): Promise<Stored<Result>>
+  /**
+   * Like `s.transaction`, without a compensation. The writes of `work` commit exactly once.
+   * @example
+   * ```ts
+   * const after = await s.pivot('charge', ({ key }) => charge(order, key))
+   * await after.transaction('mark paid', (tx) => tx.execute(sql`update orders set paid = true where id = ${order.id}`))
+   * ```
+   */
   transaction<Result, On = Tx>(
     name: string,
     work: (tx: NoInfer<On>, context: AttemptContext) => Result | PromiseLike<Result>,
     options?: ForwardOptions<TransactionStepOptions<On, Result>>,
   ): Promise<Stored<Result>>
+  /**
+   * Like `s.twoPhase`, without a compensation. The writes of `work` commit exactly once, in all databases of
+   * `coordinator` together.
+   */
   twoPhase<Txs, Result, Name extends keyof Txs & string = keyof Txs & string>(
     name: string,
     coordinator: StepCoordinator<Txs>,
     work: (transactions: NoInfer<Pick<Txs, Name>>, context: AttemptContext) => Result | PromiseLike<Result>,
     options?: ForwardOptions<TwoPhaseStepOptions<NoInfer<Pick<Txs, Name>>, Result, Name>>,
   ): Promise<Stored<Result>>
+  /**
+   * Like `s.http`, without a compensation. Calls the service at least once, always with the same idempotency key, and
+   * returns its result.
+   */
   http<Result = unknown>(name: string, call: ForwardOptions<HttpCall<Result>>): Promise<Result>
+  /**
+   * Like `s.thrift`, without a compensation. Calls the service at least once, always with the same idempotency key, and
+   * returns its result.
+   */
   thrift<Result = unknown>(name: string, call: ForwardOptions<ThriftCall<Result>>): Promise<Result>
+  /**
+   * Like `s.message`, without a compensation. Publishes the command through the outbox. With the option `reply`, waits for
+   * the reply and returns it.
+   */
   message<
     Events extends Schemas,
     Type extends keyof Events & string,
@@ -530,5 +567,8 @@ export interface ForwardContext<Tx = OwnTransaction> extends Common<ForwardConte
     data: SchemaInput<Events[Type]>,
     options?: ForwardOptions<MessageOptions<Reply, Reversals>>,
   ): Promise<Reply>
+  /**
+   * Like `s.child`, without a compensation. Starts another saga once, waits for it, and returns its output.
+   */
   child<Input, Output>(name: string, saga: ChildSaga<Input, Output>, input: NoInfer<Input>): Promise<Output>
 }

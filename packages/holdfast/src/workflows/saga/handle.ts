@@ -56,6 +56,9 @@ export interface SagaHandle<Output = unknown, Tx = AnyTransaction> {
   /**
    * Sends a signal, which is stored until the saga calls `s.receive(name)`. Signals with the same name and
    * `id` are delivered only once. Returns false if the saga has already ended.
+   * @throws SAGA_NOT_FOUND if the saga does not exist
+   * @throws PAYLOAD_INVALID or CONFIG_INVALID before anything is written, if the payload cannot be stored or the name is invalid
+   * @throws COMMIT_UNKNOWN if the reply to COMMIT is lost. Send the signal again with the same `id`.
    * @example
    * ```ts
    * await checkout.get(`checkout-${order.id}`).signal('approved', { by: 'ada' })
