@@ -13,7 +13,7 @@ export interface Queue {
 
 export async function openQueue(address: DatabaseAddress): Promise<Queue> {
   const hf = await openHoldfast(address)
-  const broker = databaseBroker(hf, { partitions: PARTITIONS, maxPollIntervalMs: 20, ackIntervalMs: 20 })
+  const broker = databaseBroker(hf, { partitions: PARTITIONS, maxPollIntervalMs: 20 })
   return {
     broker,
     async unread(service) {

@@ -14,6 +14,7 @@ import {
   functionOf,
   objectWith,
   ownLog,
+  privateOption,
   resolveOptions,
   storedName,
   valueThat,
@@ -111,7 +112,10 @@ export interface LeaderOptions {
   readonly ttlMs?: number | undefined
   /** How often `observe` polls. Default 1,000. */
   readonly pollIntervalMs?: number | undefined
-  /** The pause after a term before this process campaigns again. Default 1,000. */
+  /**
+   * The pause after a term before this process campaigns again. Default 1,000.
+   * @internal
+   */
   readonly campaignDelayMs?: number | undefined
   /** The locks on which the election runs, and whose log it uses. Default: `createLocks(hf)`. */
   readonly locks?: Locks | undefined
@@ -120,7 +124,7 @@ export interface LeaderOptions {
 const LeaderSchema = v.object({
   ttlMs: v.optional(durationMs(), 10_000),
   pollIntervalMs: v.optional(durationMs(), 1_000),
-  campaignDelayMs: v.optional(durationMs({ min: 0 }), 1_000),
+  campaignDelayMs: privateOption(v.optional(durationMs({ min: 0 }), 1_000)),
   locks: v.optional(
     valueThat<Locks>(
       'a result of createLocks',

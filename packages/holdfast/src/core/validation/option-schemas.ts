@@ -84,13 +84,25 @@ function unknownNames(entries: Entries, given: object, prefix: string): string[]
   return Object.entries(given).flatMap(([name, value]) => {
     const schema = Object.hasOwn(entries, name) ? entries[name] : undefined
     if (schema === undefined)
-      return [`unknown option "${prefix}${name}" (known: ${Object.keys(entries).join(', ')})`]
+      return [`unknown option "${prefix}${name}" (known: ${publicNames(entries).join(', ')})`]
     const nested = entriesOf(schema)
     // valibot accepts an array as an object.
     if (nested !== undefined && Array.isArray(value))
       return [`${prefix}${name} must be an object, got an array`]
     return nested !== undefined && isRecord(value) ? unknownNames(nested, value, `${prefix}${name}.`) : []
   })
+}
+
+const privateOptions = new WeakSet<AnySchema>()
+
+/** Marks an option that only Holdfast and its tests set. Errors do not list it. Also strip it from the declared type. */
+export function privateOption<Schema extends AnySchema>(schema: Schema): Schema {
+  privateOptions.add(schema)
+  return schema
+}
+
+function publicNames(entries: Entries): string[] {
+  return Object.entries(entries).flatMap(([name, schema]) => (privateOptions.has(schema) ? [] : name))
 }
 
 /** Returns the entries of an object schema, even if it is wrapped in `v.optional`. */

@@ -1,7 +1,14 @@
 import * as v from 'valibot'
 import type { Log } from '../../core/diagnostics/log.ts'
 import type { Check } from '../../core/validation/arguments.ts'
-import { count, durationMs, type EntriesOf, lifetimeMs, oneOf } from '../../core/validation/option-schemas.ts'
+import {
+  count,
+  durationMs,
+  type EntriesOf,
+  lifetimeMs,
+  oneOf,
+  privateOption,
+} from '../../core/validation/option-schemas.ts'
 import { RECORD_RETENTION_MS } from '../../primitives/idempotency/tables.ts'
 import type { Isolation } from '../../store/sql/dialect.ts'
 import type { BegunTransaction } from '../../store/store.ts'
@@ -60,6 +67,7 @@ export interface ConsumerOptions {
   /**
    * How often the consumer checks for dead letters that an operator wants to retry. Pass 0 to disable the
    * checks. Default 5,000.
+   * @internal
    */
   readonly deadLetterPollIntervalMs?: number | undefined
   /**
@@ -78,7 +86,7 @@ export const ConsumerOptions = v.object({
   onFailure: v.optional(oneOf('block', 'skip'), 'block'),
   isolation: v.optional(isolation),
   handlerTimeoutMs: v.optional(durationMs(), 30_000),
-  deadLetterPollIntervalMs: v.optional(durationMs({ min: 0 }), 5_000),
+  deadLetterPollIntervalMs: privateOption(v.optional(durationMs({ min: 0 }), 5_000)),
   retentionMs: v.optional(lifetimeMs, RECORD_RETENTION_MS),
   from: v.optional(oneOf('earliest', 'latest'), 'earliest'),
 } satisfies EntriesOf<ConsumerOptions>)

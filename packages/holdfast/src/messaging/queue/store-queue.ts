@@ -6,6 +6,7 @@ import {
   type EntriesOf,
   isAtMost,
   oneOf,
+  privateOption,
   resolveOptions,
   storedName,
   valueThat,
@@ -40,11 +41,15 @@ export interface StoreQueueOptions {
   /**
    * How often acknowledgments are stored. After a crash, messages that were acknowledged in the last interval
    * are redelivered. The queue in a worker's own database needs none. Default 50.
+   * @internal
    */
   readonly ackIntervalMs?: number | undefined
   /** Time limit of one call of `publish`, in milliseconds. Default 10,000. */
   readonly publishTimeoutMs?: number | undefined
-  /** Interval at which expired messages and all other expired rows are deleted, in milliseconds. Default 10,000. */
+  /**
+   * Interval at which expired messages and all other expired rows are deleted, in milliseconds. Default 10,000.
+   * @internal
+   */
   readonly sweepIntervalMs?: number | undefined
 }
 
@@ -56,9 +61,9 @@ export const StoreQueueOptions = v.pipe(
     ),
     minPollIntervalMs: v.optional(durationMs(), 10),
     maxPollIntervalMs: v.optional(durationMs(), 1_000),
-    ackIntervalMs: v.optional(durationMs(), 50),
+    ackIntervalMs: privateOption(v.optional(durationMs(), 50)),
     publishTimeoutMs: v.optional(durationMs(), 10_000),
-    sweepIntervalMs: v.optional(durationMs(), 10_000),
+    sweepIntervalMs: privateOption(v.optional(durationMs(), 10_000)),
   } satisfies EntriesOf<StoreQueueOptions>),
   isAtMost('minPollIntervalMs', 'maxPollIntervalMs'),
 )

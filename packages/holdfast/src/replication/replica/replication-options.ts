@@ -39,8 +39,6 @@ const ReplicationOptions = v.object({
    * older messages cannot create a record. Use the same value at all members. Default: one day.
    */
   maxMessageAgeMs: v.optional(ageMs, 86_400_000),
-  /** How often times from the future, and changes that no broker will send, are discarded. Default 60,000. */
-  pruneIntervalMs: v.optional(durationMs(), 60_000),
   /** How many messages are merged concurrently. Default 16. */
   concurrency: v.optional(count(1, 10_000), 16),
   /**

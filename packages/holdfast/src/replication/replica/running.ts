@@ -133,18 +133,18 @@ export class RunningReplica implements Background {
       { signal: life.stopping, timeoutMs: START_TIMEOUT_MS },
     )
     const broker = this.#broker
-    const { peers, pullIntervalMs, heartbeatIntervalMs, pruneIntervalMs } = this.#given
+    const { peers, pullIntervalMs, heartbeatIntervalMs } = this.#given
     const tasks = Object.keys(peers).map((peer) =>
       periodic(`pull from ${peer}`, pullIntervalMs, (signal) => this.#pull(peer, signal)),
     )
-    tasks.push(periodic('discard future times', pruneIntervalMs, () => deleteFutureInstants(store)))
+    tasks.push(periodic('discard future times', PRUNE_MS, () => deleteFutureInstants(store)))
     if (broker !== undefined) {
       const messages = this.#startMessages(broker)
       tasks.push(
         (inner) => runWithin(inner, messages),
         periodic('send a heartbeat', heartbeatIntervalMs, (signal) => this.#pulse(broker, signal)),
       )
-    } else tasks.push(periodic('discard changes', pruneIntervalMs, (signal) => this.#discardChanges(signal)))
+    } else tasks.push(periodic('discard changes', PRUNE_MS, (signal) => this.#discardChanges(signal)))
     life.started()
     await runTogether(life, ...tasks)
   }
@@ -240,6 +240,8 @@ async function runWithin(life: Life, part: Background): Promise<void> {
 
 /** Limits the first transaction, so that an unresponsive database causes an early error in the log. */
 const START_TIMEOUT_MS = 5_000
+/** How often times from the future, and changes that no broker will send, are discarded. */
+const PRUNE_MS = 60_000
 
 /** The inbox's deduplication window. It can be short, because merging a message twice changes nothing. */
 const INBOX_WINDOW_MS = 3_600_000

@@ -56,7 +56,6 @@ const PARTS: Record<string, Create> = {
       createReplica(hfOn(store, log), { id: 'oslo', members: MEMBERS, collections: COLLECTIONS }),
       {
         broker: memoryBroker({ partitions: 2 }),
-        pruneIntervalMs: 3_600_000,
       },
     ),
 }
