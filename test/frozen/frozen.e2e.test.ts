@@ -1,6 +1,6 @@
 /** Every version must finish the work that released versions have left. Never edit a dump, or make it again. */
 import { readdirSync, readFileSync } from 'node:fs'
-import { holdfast } from 'holdfast'
+import { type Holdfast, holdfast, type OwnTransaction } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'
 import { createLocks, fence } from 'holdfast/lock'
 import { advance } from 'holdfast/testing'
@@ -9,12 +9,13 @@ import { tempFolder } from '#support/files'
 import { freshPool } from '#support/postgres'
 import { openSqlite } from '#support/sqlite'
 import manifest from '../../packages/holdfast/package.json' with { type: 'json' }
-import { DAY_MS, OPTIONS, openShop, RECEIPT } from './shop.ts'
+import { DAY_MS, OPTIONS, openShop, openTransfers, RECEIPT } from './shop.ts'
 
 const dumps = readdirSync(new URL('dumps', import.meta.url))
 const EVENTS = 'handled dead parked behind unsent delayed later'.split(' ')
 const SHIPPED = 'completed sleeping parent waiting signalled asking retrying delayed crashed new'.split(' ')
 const RELEASED = ['cancelled', 'compensating', 'stuck']
+const TRANSFERRED = ['finished', 'decided', 'later']
 
 /** Returns the URL of a new database with the contents of the dump. */
 async function restore(dump: string): Promise<string> {
@@ -33,14 +34,30 @@ async function restore(dump: string): Promise<string> {
   return `sqlite:${folder.file('db')}`
 }
 
+/** Recovery must commit the branch that has a decision, and roll back the other. */
+async function recoverTransfers(hf: Holdfast<OwnTransaction>, url: string): Promise<void> {
+  const bank = holdfast(url, OPTIONS)
+  onTestFinished(() => bank.close())
+  const { twoPhase, transfer } = openTransfers(hf, bank)
+  expect((await twoPhase.prepared()).branches).toHaveLength(2)
+  await twoPhase.recover({ inDoubtTimeoutMs: 0 })
+  expect((await twoPhase.prepared()).branches).toEqual([])
+  expect(await twoPhase.recover()).toMatchObject({ lost: [] })
+  expect(await twoPhase.decisions({ finished: false })).toEqual([])
+  await transfer('later')
+}
+
 it.each(['postgres', 'sqlite'])('has a dump of this version on %s', (dialect) => {
   expect(dumps).toContain(`${manifest.version}.${dialect}.sql`)
 })
 
 it.each(dumps)('migrates %s and finishes its work', async (dump) => {
-  const hf = holdfast(await restore(dump), OPTIONS)
+  const url = await restore(dump)
+  const hf = holdfast(url, OPTIONS)
   onTestFinished(() => hf.close())
   await hf.migrate()
+  const hasTransfers = dump.endsWith('.postgres.sql')
+  if (hasTransfers) await recoverTransfers(hf, url)
   const calls = new Map<string, string | undefined>()
   const shop = openShop(hf, (what, key) => void calls.set(what, key))
   const before = new Map((await shop.effects()).map(({ what, detail }) => [what, detail]))
@@ -62,6 +79,7 @@ it.each(dumps)('migrates %s and finishes its work', async (dump) => {
   expect(effects.filter((what) => what !== 'report').sort()).toEqual(
     [
       ...['given', 'request', 'index last', 'asking cook', 'cancelled cook', 'cancelled withdraw'],
+      ...(hasTransfers ? TRANSFERRED : []).flatMap((id) => [`transfer ${id} credit`, `transfer ${id} debit`]),
       ...EVENTS.flatMap((name) => [`billing ${name}`, `mail ${name}`]),
       ...SHIPPED.flatMap((id) => [`${id} reserve`, `${id} ship`]),
       ...RELEASED.flatMap((id) => [`${id} reserve`, `${id} release`]),

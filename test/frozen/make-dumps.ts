@@ -2,7 +2,7 @@
  * `npx tsx test/frozen/make-dumps.ts` writes the dumps of this version. Run it once, before a release. It needs
  * Debian's packages postgresql and sqlite3.
  *
- * A dump cannot contain a prepared transaction, so no two-phase commit is in flight.
+ * Only the dump of PostgreSQL has two-phase commits, because SQLite cannot prepare a transaction.
  */
 import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
@@ -15,6 +15,7 @@ import { tempFolder } from '#support/files'
 import { debianPostgres, startPostgres } from '#support/postgres-server'
 import { until } from '#support/wait'
 import manifest from '../../packages/holdfast/package.json' with { type: 'json' }
+import { pauseTransfers } from './prepared-branches.ts'
 import { DAY_MS, note, OPTIONS, openShop } from './shop.ts'
 
 Error.stackTraceLimit = 0 // stored errors must not contain the paths of this checkout
@@ -47,6 +48,7 @@ async function freeze(dialect: string, url: string, dump: () => string): Promise
   const worker = hf.worker(shop.work)
   await worker.drain()
 
+  const resumeTransfers = dialect === 'postgres' ? await pauseTransfers(url) : () => ''
   const [lock, id] = [await createLocks(hf).acquire('import', { ttlMs: 5_000 }), await shop.ids.next()]
   await worker.start()
   await start('crashed')
@@ -62,7 +64,8 @@ async function freeze(dialect: string, url: string, dump: () => string): Promise
     await shop.orders.publish(tx, 'placed', { key: 'parked', name: 'unsent' })
   })
   const file = new URL(`dumps/${manifest.version}.${dialect}.sql`, import.meta.url)
-  writeFileSync(file, dump().replaceAll(`${hostname()}:`, 'host:'), { flag: 'wx' })
+  const rows = dump().replaceAll(`${hostname()}:`, 'host:')
+  writeFileSync(file, rows + (await resumeTransfers()), { flag: 'wx' })
   end.abort()
   await lock.release()
   await hf.close()

@@ -12,6 +12,7 @@ import {
 } from 'holdfast'
 import { createIdGenerator, feistel } from 'holdfast/id'
 import { createReplica, defineCollection } from 'holdfast/replica'
+import { createTwoPhase } from 'holdfast/two-phase'
 import * as v from 'valibot'
 
 export const DAY_MS = 86_400_000
@@ -109,4 +110,15 @@ export function openShop(hf: Holdfast<OwnTransaction>, callOut: (what: string, k
     }),
     effects: () => hf.transaction((tx) => tx.query<{ what: string; detail: string }>('select * from effect')),
   }
+}
+
+/** `bank` uses the same database as `hf`, so that one dump has the log and both participants. */
+export function openTransfers(hf: Holdfast<OwnTransaction>, bank: Holdfast<OwnTransaction>) {
+  const twoPhase = createTwoPhase(hf, { shop: hf, bank }, kept)
+  const transfer = (name: string) =>
+    twoPhase.transaction(async (tx) => {
+      await note(tx.shop, `transfer ${name} credit`)
+      await note(tx.bank, `transfer ${name} debit`)
+    })
+  return { twoPhase, transfer }
 }

@@ -16,17 +16,34 @@ CREATE FUNCTION holdfast.holdfast_outbox_catch_up() RETURNS void
     SET plan_cache_mode TO 'force_generic_plan'
     SET jit TO 'off'
     AS $$
-declare highest bigint;
+declare
+  highest bigint;
 begin
   perform pg_advisory_xact_lock(hashtextextended('"holdfast"."holdfast_outbox_checked"', 0));
-  with recursive ends as ((select name, partition_no, sequence from "holdfast"."holdfast_outbox" where true order by name desc, partition_no desc, sequence desc limit 1) union all
-    select earlier.* from ends, lateral (select name, partition_no, sequence from "holdfast"."holdfast_outbox" where (name, partition_no) < (ends.name, ends.partition_no) order by name desc, partition_no desc, sequence desc limit 1) as earlier)
-  select max(sequence) into highest from (select sequence from ends union all
-    select (select max(sequence) from "holdfast"."holdfast_outbox_parked" where partition_no = p) from generate_series(0, 15) as p) as stored;
-  perform setval('"holdfast"."holdfast_outbox_sequence_seq"', highest) from "holdfast"."holdfast_outbox_sequence_seq" where last_value + is_called::integer <= highest;
+  with recursive ends as (
+    (select name, partition_no, sequence from "holdfast"."holdfast_outbox"
+      where true
+      order by name desc, partition_no desc, sequence desc limit 1)
+    union all
+    select earlier.* from ends, lateral (
+      select name, partition_no, sequence from "holdfast"."holdfast_outbox"
+      where (name, partition_no) < (ends.name, ends.partition_no)
+      order by name desc, partition_no desc, sequence desc limit 1
+    ) as earlier
+  )
+  select max(sequence) into highest from (
+    select sequence from ends
+    union all
+    select (select max(sequence) from "holdfast"."holdfast_outbox_parked" where partition_no = p)
+    from generate_series(0, 15) as p
+  ) as stored;
+  perform setval('"holdfast"."holdfast_outbox_sequence_seq"', highest)
+  from "holdfast"."holdfast_outbox_sequence_seq" where last_value + is_called::integer <= highest;
   select max(id) into highest from "holdfast"."holdfast_outbox_later";
-  perform setval('"holdfast"."holdfast_outbox_later_id_seq"', highest) from "holdfast"."holdfast_outbox_later_id_seq" where last_value + is_called::integer <= highest;
-  perform setval('"holdfast"."holdfast_outbox_checked"', (date_part('epoch', pg_postmaster_start_time()) * 1000000)::bigint + pg_relation_filenode('"holdfast"."holdfast_outbox"')::bigint);
+  perform setval('"holdfast"."holdfast_outbox_later_id_seq"', highest)
+  from "holdfast"."holdfast_outbox_later_id_seq" where last_value + is_called::integer <= highest;
+  perform setval('"holdfast"."holdfast_outbox_checked"', (date_part('epoch', pg_postmaster_start_time()) * 1000000)::bigint
+      + pg_relation_filenode('"holdfast"."holdfast_outbox"')::bigint);
   -- This rollback releases the lock before the caller's transaction ends. Sequences keep their values.
   raise sqlstate '55H03';
 exception when sqlstate '55H03' then null;
@@ -34,7 +51,9 @@ end $$;
 CREATE FUNCTION holdfast.holdfast_outbox_drawn() RETURNS bigint
     LANGUAGE plpgsql SECURITY DEFINER
     AS $$
-begin return coalesce(pg_catalog.pg_sequence_last_value('"holdfast"."holdfast_outbox_sequence_seq"'), 0); end $$;
+begin
+  return coalesce(pg_catalog.pg_sequence_last_value('"holdfast"."holdfast_outbox_sequence_seq"'), 0);
+end $$;
 CREATE FUNCTION holdfast.holdfast_outbox_floors(outbox_name text) RETURNS bigint[]
     LANGUAGE plpgsql STABLE
     SET enable_seqscan TO 'off'
@@ -43,15 +62,29 @@ CREATE FUNCTION holdfast.holdfast_outbox_floors(outbox_name text) RETURNS bigint
     SET jit TO 'off'
     AS $$
 begin
-  return coalesce((select floors from (select * from "holdfast"."holdfast_outbox_floor" where name = outbox_name order by version desc limit 1) as f where era = date_part('epoch', pg_postmaster_start_time())::numeric || ' ' || pg_relation_filepath('"holdfast"."holdfast_outbox_sequence_seq"'::regclass) and drawn <= "holdfast"."holdfast_outbox_drawn"()), array_fill(0::bigint, array[16]));
+  return coalesce((
+    select floors
+    from (select * from "holdfast"."holdfast_outbox_floor" where name = outbox_name order by version desc limit 1) as f
+    where era = date_part('epoch', pg_postmaster_start_time())::numeric
+      || ' ' || pg_relation_filepath('"holdfast"."holdfast_outbox_sequence_seq"'::regclass)
+      and drawn <= "holdfast"."holdfast_outbox_drawn"()
+  ), array_fill(0::bigint, array[16]));
 end $$;
 CREATE FUNCTION holdfast.holdfast_outbox_next(is_later boolean) RETURNS bigint
     LANGUAGE plpgsql SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'pg_temp'
     AS $$
 begin
-  if pg_sequence_last_value('"holdfast"."holdfast_outbox_checked"') is distinct from (date_part('epoch', pg_postmaster_start_time()) * 1000000)::bigint + pg_relation_filenode('"holdfast"."holdfast_outbox"')::bigint then perform "holdfast"."holdfast_outbox_catch_up"(); end if;
-  return case when is_later then nextval('"holdfast"."holdfast_outbox_later_id_seq"') else nextval('"holdfast"."holdfast_outbox_sequence_seq"') end;
+  if pg_sequence_last_value('"holdfast"."holdfast_outbox_checked"')
+    is distinct from (date_part('epoch', pg_postmaster_start_time()) * 1000000)::bigint
+      + pg_relation_filenode('"holdfast"."holdfast_outbox"')::bigint
+  then
+    perform "holdfast"."holdfast_outbox_catch_up"();
+  end if;
+  return case
+    when is_later then nextval('"holdfast"."holdfast_outbox_later_id_seq"')
+    else nextval('"holdfast"."holdfast_outbox_sequence_seq"')
+  end;
 end $$;
 CREATE FUNCTION holdfast.holdfast_outbox_raise_floors(outbox_name text, is_full boolean) RETURNS boolean
     LANGUAGE plpgsql
@@ -60,33 +93,65 @@ CREATE FUNCTION holdfast.holdfast_outbox_raise_floors(outbox_name text, is_full 
     SET plan_cache_mode TO 'force_generic_plan'
     SET jit TO 'off'
     AS $$
-declare old record; new record; last_drawn bigint; open_writers text[]; highest bigint;
+declare
+  old record;
+  new record;
+  last_drawn bigint;
+  open_writers text[];
+  highest bigint;
 begin
-  if not pg_try_advisory_xact_lock(hashtextextended('"holdfast"."holdfast_outbox_floor"' || outbox_name, 0)) then return false; end if;
+  if not pg_try_advisory_xact_lock(hashtextextended('"holdfast"."holdfast_outbox_floor"' || outbox_name, 0)) then
+    return false;
+  end if;
   select * from "holdfast"."holdfast_outbox_floor" where name = outbox_name order by version desc limit 1 into old;
   last_drawn := "holdfast"."holdfast_outbox_drawn"();
   perform set_config('synchronous_commit', 'off', true);
-  if old.era is distinct from date_part('epoch', pg_postmaster_start_time())::numeric || ' ' || pg_relation_filepath('"holdfast"."holdfast_outbox_sequence_seq"'::regclass) or old.drawn > last_drawn then
+  if old.era is distinct from date_part('epoch', pg_postmaster_start_time())::numeric
+      || ' ' || pg_relation_filepath('"holdfast"."holdfast_outbox_sequence_seq"'::regclass)
+    or old.drawn > last_drawn
+  then
     delete from "holdfast"."holdfast_outbox_floor" where name = outbox_name;
-    insert into "holdfast"."holdfast_outbox_floor" values (outbox_name, coalesce(old.version + 1, 0), date_part('epoch', pg_postmaster_start_time())::numeric || ' ' || pg_relation_filepath('"holdfast"."holdfast_outbox_sequence_seq"'::regclass), array_fill(0::bigint, array[16]), 0, 0, '{}') on conflict (name, version) do nothing;
+    insert into "holdfast"."holdfast_outbox_floor" values (
+      outbox_name, coalesce(old.version + 1, 0),
+      date_part('epoch', pg_postmaster_start_time())::numeric
+      || ' ' || pg_relation_filepath('"holdfast"."holdfast_outbox_sequence_seq"'::regclass),
+      array_fill(0::bigint, array[16]), 0, 0, '{}'
+    ) on conflict (name, version) do nothing;
     return false;
   end if;
-  if last_drawn = all(old.floors) and not is_full then return true; end if;
+  if last_drawn = all(old.floors) and not is_full then
+    return true;
+  end if;
   new := old;
-  open_writers := array(select case when pid is null then 'prepared' else virtualtransaction end from pg_locks
-    where relation = '"holdfast"."holdfast_outbox"'::regclass and mode = 'RowExclusiveLock' and database = (select oid from pg_database where datname = current_database()));
+  open_writers := array(
+    select case when pid is null then 'prepared' else virtualtransaction end
+    from pg_locks
+    where relation = '"holdfast"."holdfast_outbox"'::regclass and mode = 'RowExclusiveLock'
+      and database = (select oid from pg_database where datname = current_database())
+  );
   if not open_writers && (old.writers || array['prepared']) then
     new.settled := case when open_writers = '{}' then last_drawn else old.drawn end;
     new.drawn := last_drawn;
     new.writers := open_writers;
   end if;
   -- At a higher isolation level, the snapshot is older than the look at the locks.
-  highest := case when current_setting('transaction_isolation') = 'read committed' then new.settled else old.settled end;
-  new.floors := array(select least(highest, (select sequence - 1 from "holdfast"."holdfast_outbox" where name = outbox_name and partition_no = p
-    and sequence > case when is_full then 0 else old.floors[p + 1] end order by sequence limit 1)) from generate_series(0, 15) as p order by p);
+  highest := case
+    when current_setting('transaction_isolation') = 'read committed' then new.settled
+    else old.settled
+  end;
+  new.floors := array(
+    select least(highest, (
+      select sequence - 1 from "holdfast"."holdfast_outbox"
+      where name = outbox_name and partition_no = p
+        and sequence > case when is_full then 0 else old.floors[p + 1] end
+      order by sequence limit 1
+    ))
+    from generate_series(0, 15) as p order by p
+  );
   if new is distinct from old then
-    update "holdfast"."holdfast_outbox_floor" set version = version + 1, floors = new.floors, settled = new.settled, drawn = new.drawn, writers = new.writers
-      where name = outbox_name and version = old.version;
+    update "holdfast"."holdfast_outbox_floor"
+    set version = version + 1, floors = new.floors, settled = new.settled, drawn = new.drawn, writers = new.writers
+    where name = outbox_name and version = old.version;
   end if;
   return last_drawn = all(new.floors);
 end $$;
@@ -94,10 +159,16 @@ CREATE FUNCTION holdfast.holdfast_queue_claim(of_group bigint, part integer, at_
     LANGUAGE plpgsql
     SET enable_seqscan TO 'off'
     AS $$
-declare claimed integer;
+declare
+  claimed integer;
 begin
-  delete from "holdfast"."holdfast_queue_pending" where group_id = of_group and partition_no = part and log_offset = at_offset and appended_at_ms = at_ms
-    and exists (select from "holdfast"."holdfast_lease" where scope = lease_scope and name = part::text and epoch = lease_epoch and owner = lease_owner);
+  delete from "holdfast"."holdfast_queue_pending"
+  where group_id = of_group and partition_no = part
+    and log_offset = at_offset and appended_at_ms = at_ms
+    and exists (
+      select from "holdfast"."holdfast_lease"
+      where scope = lease_scope and name = part::text and epoch = lease_epoch and owner = lease_owner
+    );
   get diagnostics claimed = row_count;
   if claimed < 1 or run <> date_part('microseconds', pg_postmaster_start_time())::integer then
     raise 'the message is finished, or belongs to another consumer now' using errcode = '55000';
@@ -109,10 +180,16 @@ CREATE FUNCTION holdfast.holdfast_queue_claim_all(of_group bigint, part integer,
     SET enable_seqscan TO 'off'
     SET plan_cache_mode TO 'force_generic_plan'
     AS $$
-declare claimed integer;
+declare
+  claimed integer;
 begin
-  delete from "holdfast"."holdfast_queue_pending" where group_id = of_group and partition_no = part and log_offset = any(offsets) and appended_at_ms = times[array_position(offsets, log_offset)]
-    and exists (select from "holdfast"."holdfast_lease" where scope = lease_scope and name = part::text and epoch = lease_epoch and owner = lease_owner);
+  delete from "holdfast"."holdfast_queue_pending"
+  where group_id = of_group and partition_no = part
+    and log_offset = any(offsets) and appended_at_ms = times[array_position(offsets, log_offset)]
+    and exists (
+      select from "holdfast"."holdfast_lease"
+      where scope = lease_scope and name = part::text and epoch = lease_epoch and owner = lease_owner
+    );
   get diagnostics claimed = row_count;
   if claimed < cardinality(offsets) or run <> date_part('microseconds', pg_postmaster_start_time())::integer then
     raise 'the message is finished, or belongs to another consumer now' using errcode = '55000';
@@ -127,92 +204,175 @@ CREATE FUNCTION holdfast.holdfast_queue_step(outbox_name text, sender text, now_
     SET jit TO 'off'
     AS $$
 #variable_conflict use_column
-declare first_offset bigint; moved_bytes bigint; floors bigint[]; head_at tid := known_place; touched text[]; notice text;
+declare
+  first_offset bigint;
+  moved_bytes bigint;
+  floors bigint[];
+  head_at tid := known_place;
+  touched text[];
+  notice text;
 begin
   subscription := 0;
   moved := 0;
   if outbox_name is not null then
-    if is_check then perform "holdfast"."holdfast_outbox_raise_floors"(outbox_name, is_full); end if;
+    if is_check then
+      perform "holdfast"."holdfast_outbox_raise_floors"(outbox_name, is_full);
+    end if;
     floors := "holdfast"."holdfast_outbox_floors"(outbox_name);
   end if;
-  if outbox_name is not null and exists (select from generate_series(0, 15) as p, lateral (
-      select from "holdfast"."holdfast_outbox" where name = outbox_name and partition_no = p and sequence > floors[p + 1] order by sequence limit 1) as first_row) then
+  if outbox_name is not null and exists (
+    select from generate_series(0, 15) as p, lateral (
+      select from "holdfast"."holdfast_outbox"
+      where name = outbox_name and partition_no = p and sequence > floors[p + 1]
+      order by sequence limit 1
+    ) as first_row
+  ) then
     if not exists (select from "holdfast"."holdfast_queue_head" where ctid = head_at) then
       select ctid into head_at from "holdfast"."holdfast_queue_head" where id = 1;
     end if;
-    select ctid, next_offset, broker into head_at, first_offset, route from "holdfast"."holdfast_queue_head" where ctid = head_at for no key update skip locked;
+    select ctid, next_offset, broker into head_at, first_offset, route
+    from "holdfast"."holdfast_queue_head" where ctid = head_at for no key update skip locked;
     if not found then
       is_more := false;
       moved := null;
     elsif route is null then
       -- Whoever has changed the head may also have dropped the floors.
-      if head_at is distinct from known_place::tid then floors := "holdfast"."holdfast_outbox_floors"(outbox_name); end if;
+      if head_at is distinct from known_place::tid then
+        floors := "holdfast"."holdfast_outbox_floors"(outbox_name);
+      end if;
       with taken as (
         delete from "holdfast"."holdfast_outbox" where ctid = any(array(
           select place from generate_series(0, 15) as p, lateral (
-            select ctid as place, sum(octet_length(payload)) over (order by sequence rows unbounded preceding) - octet_length(payload) as bytes_before
-            from "holdfast"."holdfast_outbox" where name = outbox_name and partition_no = p and sequence > floors[p + 1] order by sequence limit 64) as first_rows
-          where bytes_before < 1048576))
-        returning sequence, published_at_ms, partition_no, has_random_id, topic, message_id, message_key, payload, headers
+            select ctid as place,
+              sum(octet_length(payload)) over (order by sequence rows unbounded preceding)
+                - octet_length(payload) as bytes_before
+            from "holdfast"."holdfast_outbox"
+            where name = outbox_name and partition_no = p and sequence > floors[p + 1]
+            order by sequence limit 64
+          ) as first_rows
+          where bytes_before < 1048576
+        ))
+        returning sequence, published_at_ms,
+          partition_no, has_random_id, topic, message_id, message_key, payload, headers
       ), logged as (
-        insert into "holdfast"."holdfast_queue_message" (log_offset, published_at_ms, appended_at_ms, partition_no, has_random_id, topic, message_id, message_key, payload, headers)
-        select first_offset + row_number() over (order by sequence) - 1, published_at_ms, now_ms, partition_no, has_random_id, topic, message_id, message_key, payload, headers from taken
+        insert into "holdfast"."holdfast_queue_message" (log_offset, published_at_ms, appended_at_ms,
+          partition_no, has_random_id, topic, message_id, message_key, payload, headers)
+        select first_offset + row_number() over (order by sequence) - 1, published_at_ms, now_ms,
+          partition_no, has_random_id, topic, message_id, message_key, payload, headers
+        from taken
         returning log_offset, partition_no, topic, octet_length(payload) as bytes
       ), added as (
         insert into "holdfast"."holdfast_queue_pending" (group_id, log_offset, appended_at_ms, partition_no)
-        select g.id, log_offset, now_ms, partition_no % g.partitions from logged, lateral (select id, partitions from "holdfast"."holdfast_queue_group" where topic = logged.topic offset 0) as g
+        select g.id, log_offset, now_ms, partition_no % g.partitions
+        from logged, lateral (
+          select id, partitions from "holdfast"."holdfast_queue_group" where topic = logged.topic offset 0
+        ) as g
         returning group_id, partition_no
       )
-      select count(*), sum(bytes), array(select distinct group_id || '/' || partition_no from added) into moved, moved_bytes, touched from logged;
+      select count(*), sum(bytes), array(select distinct group_id || '/' || partition_no from added)
+      into moved, moved_bytes, touched
+      from logged;
       is_more := moved >= 64 or moved_bytes >= 1048576;
-      update "holdfast"."holdfast_queue_head" set next_offset = next_offset + moved where ctid = head_at returning ctid into strict head_at;
+      update "holdfast"."holdfast_queue_head" set next_offset = next_offset + moved
+      where ctid = head_at
+      returning ctid into strict head_at;
       notice := concat_ws(' ', '', first_offset, first_offset + moved, head_at, array_to_string(touched, ','));
       -- The move is atomic, and the commit of any handler that depends on it also makes it durable.
-      perform set_config('synchronous_commit', 'off', true), pg_notify('holdfast', sender || case when length(notice) <= 7000 then notice else '' end);
+      perform set_config('synchronous_commit', 'off', true),
+        pg_notify('holdfast', sender || case when length(notice) <= 7000 then notice else '' end);
     end if;
   end if;
   if is_search and first_offset is null then
     if not exists (select from "holdfast"."holdfast_queue_head" where ctid = head_at) then
       select ctid into head_at from "holdfast"."holdfast_queue_head" where id = 1;
     end if;
-    select ctid, next_offset into head_at, first_offset from "holdfast"."holdfast_queue_head" where ctid = head_at;
+    select ctid, next_offset into head_at, first_offset
+    from "holdfast"."holdfast_queue_head" where ctid = head_at;
   end if;
   end_offset := first_offset + coalesce(moved, 0);
   head_place := head_at;
   if is_check and outbox_name is not null then
-    select min(due_at_ms) - now_ms into due_ms from generate_series(0, 15) as p, lateral (
-      select due_at_ms from "holdfast"."holdfast_outbox_later" where partition_no = p and name = outbox_name
-        and due_at_ms between coalesce(due_floor, -9223372036854775807) and case when due_floor is null then 9223372036854775807 else now_ms + 30000 end order by due_at_ms limit 1) as first_due;
+    select min(due_at_ms) - now_ms into due_ms
+    from generate_series(0, 15) as p, lateral (
+      select due_at_ms from "holdfast"."holdfast_outbox_later"
+      where partition_no = p and name = outbox_name
+        and due_at_ms between coalesce(due_floor, -9223372036854775807)
+          and case when due_floor is null then 9223372036854775807 else now_ms + 30000 end
+      order by due_at_ms limit 1
+    ) as first_due;
   end if;
   is_lost := tail_topic is not null and coalesce(
-    (select appended_at_ms <> tail_at_ms from "holdfast"."holdfast_queue_message" where topic = tail_topic and log_offset = tail_offset),
-    (select next_offset <= tail_offset from "holdfast"."holdfast_queue_head" where id = 1), true);
+    (select appended_at_ms <> tail_at_ms from "holdfast"."holdfast_queue_message"
+      where topic = tail_topic and log_offset = tail_offset),
+    (select next_offset <= tail_offset from "holdfast"."holdfast_queue_head" where id = 1),
+    true
+  );
   if is_check then
     -- The recovery from the crash of one session keeps the start time, but resets the statistics.
-    era := concat(date_part('epoch', pg_postmaster_start_time())::numeric || ' ' || pg_relation_filepath('"holdfast"."holdfast_queue_pending"'::regclass), ' ', date_part('epoch', pg_stat_get_bgwriter_stat_reset_time())::numeric);
+    era := concat(date_part('epoch', pg_postmaster_start_time())::numeric
+      || ' ' || pg_relation_filepath('"holdfast"."holdfast_queue_pending"'::regclass), ' ',
+      date_part('epoch', pg_stat_get_bgwriter_stat_reset_time())::numeric);
     is_lost := is_lost or not groups <@ array(select id from "holdfast"."holdfast_queue_group" where id = any(groups));
   end if;
   if is_full and not is_lost then
-    is_lost := exists (select from unnest(groups, parts, afters, helds) as s (id, part, after, held)
-      where (select count(*) from "holdfast"."holdfast_queue_pending" where group_id = s.id and partition_no = s.part and log_offset <= s.after) > s.held);
+    is_lost := exists (
+      select from unnest(groups, parts, afters, helds) as s (id, part, after, held)
+      where (
+        select count(*) from "holdfast"."holdfast_queue_pending"
+        where group_id = s.id and partition_no = s.part and log_offset <= s.after
+      ) > s.held
+    );
   end if;
   return next;
-  return query select s.number::integer, null::integer, null::boolean, null::boolean, null::bigint, null::text, null::text, null::bigint, null::text,
-      m.log_offset, m.appended_at_ms, m.published_at_ms, m.has_random_id, m.message_id, m.message_key, m.payload, m.headers, m.bytes
-    from (select * from unnest(groups, parts, topics, afters, limits, wanted) with ordinality as s (id, part, topic, after, most, is_wanted, number)
-      where is_wanted or coalesce(first_offset <> known_offset, is_search) or id || '/' || part = any(touched) offset 0) as s, lateral (
+  return query
+    select s.number::integer, null::integer, null::boolean, null::boolean, null::bigint,
+      null::text, null::text, null::bigint, null::text,
+      m.log_offset, m.appended_at_ms, m.published_at_ms, m.has_random_id,
+      m.message_id, m.message_key, m.payload, m.headers, m.bytes
+    from (
+      select * from unnest(groups, parts, topics, afters, limits, wanted)
+        with ordinality as s (id, part, topic, after, most, is_wanted, number)
+      where is_wanted or coalesce(first_offset <> known_offset, is_search) or id || '/' || part = any(touched)
+      offset 0
+    ) as s, lateral (
       select l.*, sum(l.bytes) over (order by p.log_offset rows unbounded preceding) - l.bytes as bytes_before
-      from (select log_offset from "holdfast"."holdfast_queue_pending" where group_id = s.id and partition_no = s.part and log_offset > s.after order by log_offset limit s.most) as p,
-        lateral (select *, octet_length(payload) + coalesce(octet_length(headers), 0) as bytes from "holdfast"."holdfast_queue_message" where topic = s.topic and log_offset = p.log_offset offset 0) as l) as m
+      from (
+        select log_offset from "holdfast"."holdfast_queue_pending"
+        where group_id = s.id and partition_no = s.part and log_offset > s.after
+        order by log_offset limit s.most
+      ) as p, lateral (
+        select *, octet_length(payload) + coalesce(octet_length(headers), 0) as bytes
+        from "holdfast"."holdfast_queue_message"
+        where topic = s.topic and log_offset = p.log_offset
+        offset 0
+      ) as l
+    ) as m
     where m.bytes_before < 4194304;
 end $$;
 CREATE FUNCTION holdfast.holdfast_saga_assert(held bigint, written bigint) RETURNS integer
     LANGUAGE plpgsql
     AS $$
 begin
-  if held = 0 then raise 'the saga belongs to another runner now' using errcode = '55H01'; end if;
-  if written = 0 then raise 'another attempt has finished the step' using errcode = '55H02'; end if;
+  if held = 0 then
+    raise 'the saga belongs to another runner now' using errcode = '55H01';
+  end if;
+  if written = 0 then
+    raise 'another attempt has finished the step' using errcode = '55H02';
+  end if;
   return 1;
+end $$;
+CREATE FUNCTION holdfast.holdfast_saga_lock_limits(saga_name text, lock_id bigint) RETURNS text[]
+    LANGUAGE plpgsql
+    AS $$
+begin
+  if current_setting('transaction_isolation') <> 'read committed' then
+    return null;
+  end if;
+  perform pg_advisory_xact_lock(lock_id);
+  return array(
+    select flow_key from "holdfast"."holdfast_saga"
+    where name = saga_name and flow_key is not null and held_epoch is not null
+  );
 end $$;
 CREATE FUNCTION holdfast.holdfast_start(name text, input jsonb DEFAULT NULL::jsonb, id text DEFAULT NULL::text, delay_ms bigint DEFAULT NULL::bigint, priority integer DEFAULT NULL::integer, timeout_ms bigint DEFAULT NULL::bigint, due_at timestamp with time zone DEFAULT NULL::timestamp with time zone) RETURNS text
     LANGUAGE plpgsql
@@ -597,7 +757,7 @@ CREATE TABLE holdfast.holdfast_saga_call (
     finished_at_ms bigint
 )
 WITH (fillfactor='50');
-CREATE TABLE holdfast.holdfast_saga_flow (
+CREATE TABLE holdfast.holdfast_saga_rate_window (
     flow_key text NOT NULL,
     window_at_ms bigint NOT NULL,
     window_ms bigint NOT NULL,
@@ -690,132 +850,132 @@ INSERT INTO holdfast.holdfast_consumer VALUES
 	('tickets', 'kitchen', 'kitchen', 0, NULL, NULL),
 	('replies', 'sagas', 'sagas', 0, NULL, NULL);
 INSERT INTO holdfast.holdfast_dead_letter VALUES
-	('74075cce-52b4-4d95-98c3-dcd7afc6bfbc', 'inbox/billing', 7, 1, 0, NULL, 0, 1798502798882, 1798502793886, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+	('ce77b33d-4d40-4f84-a9f8-69040af59c3f', 'inbox/billing', 7, 1, 0, NULL, 0, 1798511189373, 1798511188018, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 INSERT INTO holdfast.holdfast_fence VALUES
-	('import', 1798502800458000, 'host:11014:8:9943e10b-ef3e/1');
+	('import', 1798511189905000, 'host:25037:8:bdda5044-0569/1');
 INSERT INTO holdfast.holdfast_heartbeat VALUES
-	('55f9f86c-1c9f-4d80-b677-5735c66b0a5c', 3, 1798502801778, 10000),
-	('142eb41f-1dbd-43ce-b582-bf5d409b7c4a', 6, 1798502810270, 10000),
-	('9511f6ae-c56e-4a17-9030-67bfb1727a2f', 4, 1798502810752, 10000);
+	('1ba89afe-d111-4cee-b024-eb50edd013c1', 1, 1798511197349, 10000),
+	('268f248b-1824-4581-ae7e-53c2564a9ba8', 4, 1798511198339, 10000),
+	('a7b3e97e-ba61-4405-a602-a679f781691d', 4, 1798511200002, 10000);
 INSERT INTO holdfast.holdfast_history VALUES
-	(6, 29975046, 0, 0, 0);
+	(146, 29975186, 0, 0, 0);
 INSERT INTO holdfast.holdfast_id_counter VALUES
 	('ids', 1, 4096);
 INSERT INTO holdfast.holdfast_idempotency_record VALUES
-	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798502793466, 315360000000),
-	('inbox/kitchen', 'asking~1czps761sc/cook:do', 'tickets', 1, NULL, 1798502798749, 604800000),
-	('inbox/billing', 'handled', 'orders', 1, NULL, 1798502798753, 315360000000),
-	('participant/messages', 'asking~1czps761sc', '', 0, NULL, 1798502798766, 315360000000),
-	('participant/messages', 'asking~1czps761sc', 'cook/do', 0, NULL, 1798502798766, 315360000000),
-	('inbox/kitchen', 'cancelled~2kprz7wwl8/cook:do', 'tickets', 1, NULL, 1798502798789, 604800000),
-	('inbox/billing', 'dead', 'orders', 1, NULL, 1798502798790, 315360000000),
-	('participant/messages', 'cancelled~2kprz7wwl8', '', 0, NULL, 1798502798881, 315360000000),
-	('participant/messages', 'cancelled~2kprz7wwl8', 'cook/do', 0, NULL, 1798502798881, 315360000000);
+	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798511187937, 315360000000),
+	('inbox/kitchen', 'asking~2rk41r6nr9/cook:do', 'tickets', 1, NULL, 1798511189275, 604800000),
+	('inbox/billing', 'handled', 'orders', 1, NULL, 1798511189276, 315360000000),
+	('participant/messages', 'asking~2rk41r6nr9', '', 0, NULL, 1798511189280, 315360000000),
+	('participant/messages', 'asking~2rk41r6nr9', 'cook/do', 0, NULL, 1798511189280, 315360000000),
+	('inbox/kitchen', 'cancelled~w8qdqy2ti/cook:do', 'tickets', 1, NULL, 1798511189302, 604800000),
+	('participant/messages', 'cancelled~w8qdqy2ti', '', 0, NULL, 1798511189316, 315360000000),
+	('participant/messages', 'cancelled~w8qdqy2ti', 'cook/do', 0, NULL, 1798511189316, 315360000000),
+	('inbox/billing', 'dead', 'orders', 1, NULL, 1798511189371, 315360000000);
 INSERT INTO holdfast.holdfast_inbox_parked VALUES
-	('inbox/billing', 'orders', 1, 'key parked', 1798502797044001, 2, 1798502795024, 1798549333138, '1798502793926', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
-	('inbox/billing', 'orders', 1, 'key parked', 1798502797044002, 1, 1798502795024, 1798502798953, '1798502793936', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
+	('inbox/billing', 'orders', 1, 'key parked', 1798511188532001, 2, 1798511188252, 1798556914470, '1798511188021', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
+	('inbox/billing', 'orders', 1, 'key parked', 1798511188532002, 1, 1798511188252, 1798511189351, '1798511188023', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
 INSERT INTO holdfast.holdfast_inbox_session VALUES
-	('inbox/billing/orders', 2, 'host:11014:11:9943e10b-ef3e'),
-	('inbox/billing/orders', 0, 'host:11014:11:9943e10b-ef3e'),
-	('inbox/billing/orders', 4, 'host:11014:11:9943e10b-ef3e'),
-	('inbox/billing/orders', 1, 'host:11014:11:9943e10b-ef3e'),
-	('inbox/billing/orders', 5, 'host:11014:11:9943e10b-ef3e'),
-	('inbox/billing/orders', 7, 'host:11014:11:9943e10b-ef3e'),
-	('inbox/billing/orders', 3, 'host:11014:11:9943e10b-ef3e'),
-	('inbox/billing/orders', 6, 'host:11014:11:9943e10b-ef3e'),
-	('inbox/kitchen/tickets', 1, 'host:11014:12:9943e10b-ef3e'),
-	('inbox/kitchen/tickets', 0, 'host:11014:12:9943e10b-ef3e'),
-	('inbox/kitchen/tickets', 3, 'host:11014:12:9943e10b-ef3e'),
-	('inbox/kitchen/tickets', 4, 'host:11014:12:9943e10b-ef3e'),
-	('inbox/kitchen/tickets', 5, 'host:11014:12:9943e10b-ef3e'),
-	('inbox/kitchen/tickets', 2, 'host:11014:12:9943e10b-ef3e'),
-	('inbox/kitchen/tickets', 7, 'host:11014:12:9943e10b-ef3e'),
-	('inbox/kitchen/tickets', 6, 'host:11014:12:9943e10b-ef3e'),
-	('inbox/sagas/replies', 2, 'host:11014:13:9943e10b-ef3e'),
-	('inbox/sagas/replies', 3, 'host:11014:13:9943e10b-ef3e'),
-	('inbox/sagas/replies', 6, 'host:11014:13:9943e10b-ef3e'),
-	('inbox/sagas/replies', 0, 'host:11014:13:9943e10b-ef3e'),
-	('inbox/sagas/replies', 1, 'host:11014:13:9943e10b-ef3e'),
-	('inbox/sagas/replies', 7, 'host:11014:13:9943e10b-ef3e'),
-	('inbox/sagas/replies', 5, 'host:11014:13:9943e10b-ef3e'),
-	('inbox/sagas/replies', 4, 'host:11014:13:9943e10b-ef3e');
+	('inbox/billing/orders', 0, 'host:25037:11:bdda5044-0569'),
+	('inbox/billing/orders', 1, 'host:25037:11:bdda5044-0569'),
+	('inbox/billing/orders', 7, 'host:25037:11:bdda5044-0569'),
+	('inbox/billing/orders', 5, 'host:25037:11:bdda5044-0569'),
+	('inbox/billing/orders', 6, 'host:25037:11:bdda5044-0569'),
+	('inbox/billing/orders', 2, 'host:25037:11:bdda5044-0569'),
+	('inbox/billing/orders', 4, 'host:25037:11:bdda5044-0569'),
+	('inbox/billing/orders', 3, 'host:25037:11:bdda5044-0569'),
+	('inbox/sagas/replies', 1, 'host:25037:13:bdda5044-0569'),
+	('inbox/sagas/replies', 3, 'host:25037:13:bdda5044-0569'),
+	('inbox/sagas/replies', 0, 'host:25037:13:bdda5044-0569'),
+	('inbox/sagas/replies', 2, 'host:25037:13:bdda5044-0569'),
+	('inbox/sagas/replies', 4, 'host:25037:13:bdda5044-0569'),
+	('inbox/sagas/replies', 5, 'host:25037:13:bdda5044-0569'),
+	('inbox/sagas/replies', 6, 'host:25037:13:bdda5044-0569'),
+	('inbox/sagas/replies', 7, 'host:25037:13:bdda5044-0569'),
+	('inbox/kitchen/tickets', 0, 'host:25037:12:bdda5044-0569'),
+	('inbox/kitchen/tickets', 1, 'host:25037:12:bdda5044-0569'),
+	('inbox/kitchen/tickets', 2, 'host:25037:12:bdda5044-0569'),
+	('inbox/kitchen/tickets', 3, 'host:25037:12:bdda5044-0569'),
+	('inbox/kitchen/tickets', 4, 'host:25037:12:bdda5044-0569'),
+	('inbox/kitchen/tickets', 5, 'host:25037:12:bdda5044-0569'),
+	('inbox/kitchen/tickets', 6, 'host:25037:12:bdda5044-0569'),
+	('inbox/kitchen/tickets', 7, 'host:25037:12:bdda5044-0569');
 INSERT INTO holdfast.holdfast_lease VALUES
-	('inbox/kitchen/tickets', '0', 'host:11014:12:9943e10b-ef3e', 2, 1798502810779, 10000, NULL),
-	('drained', 'inbox/mail/orders', 'drain', 1, 1798502791934, 600000, NULL),
-	('drained', 'outbox/default', 'drain', 1, 1798502791934, 600000, NULL),
-	('outbox/default/members', 'host:11014:10:9943e10b-ef3e', 'host:11014:10:9943e10b-ef3e', 1, 1798502810751, 10000, NULL),
-	('inbox/mail/orders', '0', 'host:11014:2:9943e10b-ef3e', 1, 0, 10000, '55f9f86c-1c9f-4d80-b677-5735c66b0a5c'),
-	('inbox/mail/orders', '1', 'host:11014:2:9943e10b-ef3e', 1, 0, 10000, '55f9f86c-1c9f-4d80-b677-5735c66b0a5c'),
-	('inbox/mail/orders', '2', 'host:11014:2:9943e10b-ef3e', 1, 0, 10000, '55f9f86c-1c9f-4d80-b677-5735c66b0a5c'),
-	('inbox/mail/orders', '3', 'host:11014:2:9943e10b-ef3e', 1, 0, 10000, '55f9f86c-1c9f-4d80-b677-5735c66b0a5c'),
-	('inbox/mail/orders', '6', 'host:11014:2:9943e10b-ef3e', 1, 0, 10000, '55f9f86c-1c9f-4d80-b677-5735c66b0a5c'),
-	('inbox/mail/orders', '4', 'host:11014:2:9943e10b-ef3e', 1, 0, 10000, '55f9f86c-1c9f-4d80-b677-5735c66b0a5c'),
-	('inbox/mail/orders', '5', 'host:11014:2:9943e10b-ef3e', 1, 0, 10000, '55f9f86c-1c9f-4d80-b677-5735c66b0a5c'),
-	('inbox/mail/orders', '7', 'host:11014:2:9943e10b-ef3e', 1, 0, 10000, '55f9f86c-1c9f-4d80-b677-5735c66b0a5c'),
-	('inbox/kitchen/tickets', '1', 'host:11014:12:9943e10b-ef3e', 2, 1798502810779, 10000, NULL),
-	('inbox/kitchen/tickets', '2', 'host:11014:12:9943e10b-ef3e', 2, 1798502810779, 10000, NULL),
-	('inbox/kitchen/tickets/members', 'host:11014:12:9943e10b-ef3e', 'host:11014:12:9943e10b-ef3e', 1, 1798502810767, 10000, NULL),
-	('inbox/billing/orders', '0', 'host:11014:11:9943e10b-ef3e', 2, 1798502810771, 10000, NULL),
-	('inbox/billing/orders', '1', 'host:11014:11:9943e10b-ef3e', 2, 1798502810771, 10000, NULL),
-	('inbox/billing/orders', '2', 'host:11014:11:9943e10b-ef3e', 2, 1798502810771, 10000, NULL),
-	('inbox/billing/orders', '3', 'host:11014:11:9943e10b-ef3e', 2, 1798502810771, 10000, NULL),
-	('inbox/billing/orders', '4', 'host:11014:11:9943e10b-ef3e', 2, 1798502810771, 10000, NULL),
-	('inbox/kitchen/tickets', '3', 'host:11014:12:9943e10b-ef3e', 2, 1798502810779, 10000, NULL),
-	('inbox/billing/orders', '5', 'host:11014:11:9943e10b-ef3e', 2, 1798502810771, 10000, NULL),
-	('inbox/kitchen/tickets', '4', 'host:11014:12:9943e10b-ef3e', 2, 1798502810779, 10000, NULL),
-	('inbox/billing/orders', '6', 'host:11014:11:9943e10b-ef3e', 2, 1798502810771, 10000, NULL),
-	('inbox/billing/orders', '7', 'host:11014:11:9943e10b-ef3e', 2, 1798502810771, 10000, NULL),
-	('inbox/kitchen/tickets', '5', 'host:11014:12:9943e10b-ef3e', 2, 1798502810779, 10000, NULL),
-	('inbox/kitchen/tickets', '6', 'host:11014:12:9943e10b-ef3e', 2, 1798502810779, 10000, NULL),
-	('drained', 'inbox/billing/orders', 'drain', 1, 1798502799422, 600000, NULL),
-	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798502799422, 600000, NULL),
-	('drained', 'inbox/sagas/replies', 'drain', 1, 1798502799422, 600000, NULL),
-	('drained', 'saga/checkout', 'drain', 1, 1798502799422, 600000, NULL),
-	('drained', 'saga/child', 'drain', 1, 1798502799422, 600000, NULL),
-	('drained', 'saga/index', 'drain', 1, 1798502799422, 600000, NULL),
-	('drained', 'saga/report', 'drain', 1, 1798502799422, 600000, NULL),
-	('drained', 'schedule/report', 'drain', 1, 1798502799422, 600000, NULL),
-	('inbox/kitchen/tickets', '7', 'host:11014:12:9943e10b-ef3e', 2, 1798502810779, 10000, NULL),
-	('saga-runners/members', 'host:11014:9:9943e10b-ef3e', 'host:11014:9:9943e10b-ef3e', 1, 1798502810752, 10000, '9511f6ae-c56e-4a17-9030-67bfb1727a2f'),
-	('inbox/billing/orders/members', 'host:11014:11:9943e10b-ef3e', 'host:11014:11:9943e10b-ef3e', 1, 1798502810757, 10000, NULL),
-	('inbox/sagas/replies', '0', 'host:11014:13:9943e10b-ef3e', 2, 1798502810853, 10000, NULL),
-	('inbox/sagas/replies', '1', 'host:11014:13:9943e10b-ef3e', 2, 1798502810853, 10000, NULL),
-	('inbox/sagas/replies', '2', 'host:11014:13:9943e10b-ef3e', 2, 1798502810853, 10000, NULL),
-	('inbox/sagas/replies', '3', 'host:11014:13:9943e10b-ef3e', 2, 1798502810853, 10000, NULL),
-	('inbox/sagas/replies', '4', 'host:11014:13:9943e10b-ef3e', 2, 1798502810853, 10000, NULL),
-	('inbox/sagas/replies', '5', 'host:11014:13:9943e10b-ef3e', 2, 1798502810853, 10000, NULL),
-	('inbox/sagas/replies', '6', 'host:11014:13:9943e10b-ef3e', 2, 1798502810853, 10000, NULL),
-	('inbox/sagas/replies', '7', 'host:11014:13:9943e10b-ef3e', 2, 1798502810853, 10000, NULL),
-	('outbox/default', 'mover', 'host:11014:10:9943e10b-ef3e', 1, 1798502810778, 10000, NULL),
-	('inbox/sagas/replies/members', 'host:11014:13:9943e10b-ef3e', 'host:11014:13:9943e10b-ef3e', 1, 1798502810786, 10000, NULL);
+	('drained', 'inbox/mail/orders', 'drain', 1, 1798511187810, 600000, NULL),
+	('drained', 'outbox/default', 'drain', 1, 1798511187810, 600000, NULL),
+	('inbox/mail/orders', '0', 'host:25037:2:bdda5044-0569', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '2', 'host:25037:2:bdda5044-0569', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '5', 'host:25037:2:bdda5044-0569', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '1', 'host:25037:2:bdda5044-0569', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '4', 'host:25037:2:bdda5044-0569', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '6', 'host:25037:2:bdda5044-0569', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '3', 'host:25037:2:bdda5044-0569', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '7', 'host:25037:2:bdda5044-0569', 1, 0, 10000, NULL),
+	('drained', 'inbox/billing/orders', 'drain', 1, 1798511189510, 600000, NULL),
+	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798511189510, 600000, NULL),
+	('drained', 'inbox/sagas/replies', 'drain', 1, 1798511189511, 600000, NULL),
+	('drained', 'saga/checkout', 'drain', 1, 1798511189511, 600000, NULL),
+	('drained', 'saga/child', 'drain', 1, 1798511189511, 600000, NULL),
+	('inbox/billing/orders', '0', 'host:25037:11:bdda5044-0569', 2, 1798511200037, 10000, NULL),
+	('inbox/billing/orders', '1', 'host:25037:11:bdda5044-0569', 2, 1798511200037, 10000, NULL),
+	('inbox/billing/orders', '2', 'host:25037:11:bdda5044-0569', 2, 1798511200037, 10000, NULL),
+	('inbox/billing/orders', '3', 'host:25037:11:bdda5044-0569', 2, 1798511200037, 10000, NULL),
+	('inbox/billing/orders', '4', 'host:25037:11:bdda5044-0569', 2, 1798511200037, 10000, NULL),
+	('inbox/billing/orders', '5', 'host:25037:11:bdda5044-0569', 2, 1798511200037, 10000, NULL),
+	('inbox/billing/orders', '6', 'host:25037:11:bdda5044-0569', 2, 1798511200037, 10000, NULL),
+	('inbox/billing/orders', '7', 'host:25037:11:bdda5044-0569', 2, 1798511200037, 10000, NULL),
+	('inbox/kitchen/tickets', '0', 'host:25037:12:bdda5044-0569', 2, 1798511200070, 10000, NULL),
+	('inbox/kitchen/tickets', '1', 'host:25037:12:bdda5044-0569', 2, 1798511200070, 10000, NULL),
+	('inbox/kitchen/tickets', '2', 'host:25037:12:bdda5044-0569', 2, 1798511200070, 10000, NULL),
+	('inbox/sagas/replies', '0', 'host:25037:13:bdda5044-0569', 2, 1798511200071, 10000, NULL),
+	('inbox/sagas/replies', '1', 'host:25037:13:bdda5044-0569', 2, 1798511200071, 10000, NULL),
+	('inbox/sagas/replies', '2', 'host:25037:13:bdda5044-0569', 2, 1798511200071, 10000, NULL),
+	('inbox/sagas/replies', '3', 'host:25037:13:bdda5044-0569', 2, 1798511200071, 10000, NULL),
+	('inbox/sagas/replies', '4', 'host:25037:13:bdda5044-0569', 2, 1798511200071, 10000, NULL),
+	('inbox/sagas/replies', '5', 'host:25037:13:bdda5044-0569', 2, 1798511200071, 10000, NULL),
+	('inbox/sagas/replies', '6', 'host:25037:13:bdda5044-0569', 2, 1798511200071, 10000, NULL),
+	('inbox/sagas/replies', '7', 'host:25037:13:bdda5044-0569', 2, 1798511200071, 10000, NULL),
+	('inbox/kitchen/tickets', '3', 'host:25037:12:bdda5044-0569', 2, 1798511200070, 10000, NULL),
+	('inbox/kitchen/tickets', '4', 'host:25037:12:bdda5044-0569', 2, 1798511200070, 10000, NULL),
+	('inbox/kitchen/tickets', '5', 'host:25037:12:bdda5044-0569', 2, 1798511200070, 10000, NULL),
+	('inbox/kitchen/tickets', '6', 'host:25037:12:bdda5044-0569', 2, 1798511200070, 10000, NULL),
+	('inbox/kitchen/tickets', '7', 'host:25037:12:bdda5044-0569', 2, 1798511200070, 10000, NULL),
+	('drained', 'saga/index', 'drain', 1, 1798511189511, 600000, NULL),
+	('drained', 'saga/report', 'drain', 1, 1798511189511, 600000, NULL),
+	('drained', 'schedule/report', 'drain', 1, 1798511189511, 600000, NULL),
+	('outbox/default/members', 'host:25037:10:bdda5044-0569', 'host:25037:10:bdda5044-0569', 1, 1798511199987, 10000, NULL),
+	('saga-runners/members', 'host:25037:9:bdda5044-0569', 'host:25037:9:bdda5044-0569', 1, 1798511199994, 10000, NULL),
+	('outbox/default', 'mover', 'host:25037:10:bdda5044-0569', 1, 1798511200026, 10000, NULL),
+	('inbox/billing/orders/members', 'host:25037:11:bdda5044-0569', 'host:25037:11:bdda5044-0569', 1, 1798511200007, 10000, NULL),
+	('inbox/kitchen/tickets/members', 'host:25037:12:bdda5044-0569', 'host:25037:12:bdda5044-0569', 1, 1798511200024, 10000, NULL),
+	('inbox/sagas/replies/members', 'host:25037:13:bdda5044-0569', 'host:25037:13:bdda5044-0569', 1, 1798511200033, 10000, NULL);
 INSERT INTO holdfast.holdfast_lock VALUES
-	('import', 1798502800458000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:11014:8:9943e10b-ef3e/1", "leftMs": 5000}]', 1798502800458);
+	('import', 1798511189905000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:25037:8:bdda5044-0569/1", "leftMs": 5000}]', 1798511189905);
 INSERT INTO holdfast.holdfast_outbox VALUES
-	('replica', 6, 0, 7, 1798502801085, NULL, '3a6fee91-39cc-4326-8ce5-25c28f3c83e8', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2bf1ede9c-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798502801051001]],"alive":[["berlin",1798502801051001,{"at":"01a2bf1ede9c-0000-berlin","value":"soup"}]]}}', NULL),
-	('default', 9, 1, 8, 1798502801095, NULL, '543e6d57-be29-4027-829c-837907ec971f', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
+	('replica', 6, 0, 7, 1798511190387, NULL, '6a166dec-886a-419c-a567-be1f360df141', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2bf9ee153-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798511190354001]],"alive":[["berlin",1798511190354001,{"at":"01a2bf9ee153-0000-berlin","value":"soup"}]]}}', NULL),
+	('default', 9, 1, 8, 1798511190388, NULL, 'c2738d94-f13d-4669-a529-b2179e38acc9', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_outbox_floor VALUES
-	('default', 4, '1798502782.24259 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
+	('default', 2, '1798511186.74031 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
 INSERT INTO holdfast.holdfast_outbox_later VALUES
-	(1, 'default', 13, 1798589193952, 1798502793952, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
+	(1, 'default', 13, 1798597588027, 1798511188027, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_queue_group VALUES
-	(50910980014875, 'orders', 'mail', 8),
-	(140728133632898, 'orders', 'billing', 8),
-	(32573426357736, 'tickets', 'kitchen', 8),
-	(4259371800644, 'replies', 'sagas', 8);
+	(139988985891236, 'orders', 'mail', 8),
+	(7544451160411, 'orders', 'billing', 8),
+	(128851176411548, 'tickets', 'kitchen', 8),
+	(40933879944302, 'replies', 'sagas', 8);
 INSERT INTO holdfast.holdfast_queue_head VALUES
 	(1, 6, NULL);
 INSERT INTO holdfast.holdfast_queue_message VALUES
-	(0, 1798502793786, 1798502795024, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
-	(1, 1798502793886, 1798502795024, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
-	(2, 1798502793926, 1798502795024, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
-	(3, 1798502793936, 1798502795024, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
-	(4, 1798502797936, 1798502798293, 11, 0, 'tickets', 'asking~1czps761sc/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~1czps761sc","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
-	(5, 1798502797936, 1798502798293, 15, 0, 'tickets', 'cancelled~2kprz7wwl8/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~2kprz7wwl8","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+	(0, 1798511187999, 1798511188252, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
+	(1, 1798511188018, 1798511188252, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
+	(2, 1798511188021, 1798511188252, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
+	(3, 1798511188023, 1798511188252, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
+	(4, 1798511189041, 1798511189164, 15, 0, 'tickets', 'cancelled~w8qdqy2ti/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~w8qdqy2ti","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
+	(5, 1798511189042, 1798511189164, 11, 0, 'tickets', 'asking~2rk41r6nr9/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~2rk41r6nr9","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 INSERT INTO holdfast.holdfast_queue_pending VALUES
-	(50910980014875, 0, 1798502795024, 5),
-	(50910980014875, 1, 1798502795024, 7),
-	(50910980014875, 2, 1798502795024, 1),
-	(50910980014875, 3, 1798502795024, 1);
+	(139988985891236, 0, 1798511188252, 5),
+	(139988985891236, 1, 1798511188252, 7),
+	(139988985891236, 2, 1798511188252, 1),
+	(139988985891236, 3, 1798511188252, 1);
 INSERT INTO holdfast.holdfast_queue_topic VALUES
 	('orders', 0, 0),
 	('tickets', 0, 0),
@@ -823,89 +983,99 @@ INSERT INTO holdfast.holdfast_queue_topic VALUES
 INSERT INTO holdfast.holdfast_replica_member VALUES
 	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_replica_record VALUES
-	('cart', 'ada', '[["berlin",1798502801051001]]', '[["berlin",1798502801051001,{"at":"01a2bf1ede9c-0000-berlin","value":"soup"}]]', 0, 20686664205384, 99596458549015, 1798502801060, 0);
+	('cart', 'ada', '[["berlin",1798511190354001]]', '[["berlin",1798511190354001,{"at":"01a2bf9ee153-0000-berlin","value":"soup"}]]', 0, 20686664205384, 24183917532175, 1798511190357, 0);
 INSERT INTO holdfast.holdfast_saga VALUES
-	(125671439904944, 1798502794385, NULL, NULL, NULL, 315360000000, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798589194385, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(263187885624091, 1798502794405, NULL, NULL, NULL, 2592000000, 0, 0, 'b234ee87-b3d3-4713-bde9-26c788ccf65c', 'index', NULL, NULL, 'page', '', 'page', NULL, NULL, 'hBSe1SrjMv-5LVbU', '"last"', NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798589194429, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(161397141135432, 1798502794122, NULL, NULL, NULL, 315360000000, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:11014:3:9943e10b-ef3e', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(219262486880346, 1798502794072, NULL, NULL, NULL, 315360000000, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798589196496, 1, 'host:11014:3:9943e10b-ef3e', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(162650268261391, 1798502794090, NULL, NULL, NULL, 315360000000, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:11014:3:9943e10b-ef3e', NULL, NULL, 'running', NULL, 'saga "parent/child"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(171210474303862, 1798502794164, NULL, NULL, NULL, 315360000000, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:11014:3:9943e10b-ef3e', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(138212145952140, 1798502794180, NULL, NULL, NULL, 315360000000, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:11014:3:9943e10b-ef3e', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(261562118320124, 1798502794190, NULL, NULL, NULL, 315360000000, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:11014:3:9943e10b-ef3e', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(241356500005896, 1798502793990, NULL, NULL, NULL, 315360000000, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:11014:3:9943e10b-ef3e', NULL, 1798502798639, 'completed', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(224242699675002, 1798502797032, NULL, 162650268261391, NULL, 315360000000, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, NULL, NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798589198841, 1, 'host:11014:3:9943e10b-ef3e', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(106193922779638, 1798502794286, NULL, NULL, NULL, 315360000000, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:11014:3:9943e10b-ef3e', NULL, NULL, 'stuck', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(87774459730105, 1798502794209, NULL, NULL, NULL, 315360000000, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798570616769, 2, 'host:11014:9:9943e10b-ef3e', NULL, NULL, 'running', NULL, 'retry of do "charge"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(234654230029378, 1798502794226, NULL, NULL, NULL, 315360000000, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798562480323, 2, 'host:11014:9:9943e10b-ef3e', NULL, NULL, 'compensating', NULL, 'retry of compensate "reserve"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(159255997881967, 1798502800985, NULL, NULL, NULL, 315360000000, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798502800985, 1, 'host:11014:9:9943e10b-ef3e', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(232811817328426, 1798502801072, NULL, NULL, NULL, 315360000000, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798502801072, 1, 'host:11014:9:9943e10b-ef3e', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT);
+	(211956465825531, 1798511188084, NULL, NULL, NULL, 315360000000, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798597588084, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(89497775434332, 1798511188111, NULL, NULL, NULL, 2592000000, 0, 0, '37c51ab9-cf89-44b3-a44d-57cafdff5271', 'index', NULL, NULL, 'page', '', 'page', NULL, NULL, 'hBSe1SrjMv-5LVbU', '"last"', NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798597588118, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(98375919706068, 1798511188060, NULL, NULL, NULL, 315360000000, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:25037:3:bdda5044-0569', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(78084983403584, 1798511188045, NULL, NULL, NULL, 315360000000, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798597588817, 1, 'host:25037:3:bdda5044-0569', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(198340704560420, 1798511188054, NULL, NULL, NULL, 315360000000, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:25037:3:bdda5044-0569', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(154547895959220, 1798511188049, NULL, NULL, NULL, 315360000000, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:25037:3:bdda5044-0569', NULL, NULL, 'running', NULL, 'saga "parent/child"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(90959858012358, 1798511188065, NULL, NULL, NULL, 315360000000, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:25037:3:bdda5044-0569', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(280865977375941, 1798511188064, NULL, NULL, NULL, 315360000000, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:25037:3:bdda5044-0569', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(129275396568072, 1798511188826, NULL, 154547895959220, NULL, 315360000000, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, NULL, NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798597589184, 1, 'host:25037:3:bdda5044-0569', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(268262842531723, 1798511188037, NULL, NULL, NULL, 315360000000, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:25037:3:bdda5044-0569', NULL, 1798511189281, 'completed', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(256203171892939, 1798511188077, NULL, NULL, NULL, 315360000000, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:25037:3:bdda5044-0569', NULL, NULL, 'stuck', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(133178337983327, 1798511188069, NULL, NULL, NULL, 315360000000, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798595202798, 2, 'host:25037:9:bdda5044-0569', NULL, NULL, 'running', NULL, 'retry of do "charge"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(44008153463379, 1798511188074, NULL, NULL, NULL, 315360000000, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798583121178, 2, 'host:25037:9:bdda5044-0569', NULL, NULL, 'compensating', NULL, 'retry of compensate "reserve"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(25422222917699, 1798511190345, NULL, NULL, NULL, 315360000000, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798511190345, 1, 'host:25037:9:bdda5044-0569', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(109798576618900, 1798511190369, NULL, NULL, NULL, 315360000000, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798511190369, 1, 'host:25037:9:bdda5044-0569', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT);
 INSERT INTO holdfast.holdfast_saga_call VALUES
-	(241356500005896, 1798502795891, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798502796013, NULL),
-	(219262486880346, 1798502795891, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798502795982, NULL),
-	(162650268261391, 1798502795891, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798502795996, NULL),
-	(161397141135432, 1798502795891, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798502796014, NULL),
-	(171210474303862, 1798502795891, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798502796575, NULL),
-	(219262486880346, 1798502796155, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798502796487, NULL),
-	(162650268261391, 1798502796199, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798502796487, NULL),
-	(241356500005896, 1798502796226, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798502796489, NULL),
-	(219262486880346, 1798502796496, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798589196496, 1798502796496, NULL),
-	(162650268261391, 1798502796500, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(161397141135432, 1798502796327, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798502796764, NULL),
-	(138212145952140, 1798502795891, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798502797038, NULL),
-	(261562118320124, 1798502795891, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798502797060, NULL),
-	(87774459730105, 1798502795891, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798502797061, NULL),
-	(171210474303862, 1798502797036, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798502797889, NULL),
-	(87774459730105, 1798502797830, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798502798063}', 1798570616769, NULL, NULL),
-	(138212145952140, 1798502797751, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798502798075, NULL),
-	(261562118320124, 1798502797756, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798502798075, NULL),
-	(138212145952140, 1798502798082, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL),
-	(261562118320124, 1798502798083, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL),
-	(224242699675002, 1798502798841, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798589198841, 1798502798841, NULL),
-	(106193922779638, 1798502798891, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798502798891, NULL),
-	(234654230029378, 1798502798891, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798502798891, NULL),
-	(234654230029378, 1798502795891, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798502798759}', 1798562480323, 1798502798582, NULL),
-	(159255997881967, 1798502800985, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798502801010, NULL),
-	(159255997881967, 1798502801013, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(106193922779638, 1798502795891, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798502798601, NULL),
-	(241356500005896, 1798502796500, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, 1798502798611, NULL),
-	(106193922779638, 1798502798627, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798502798890, NULL),
-	(234654230029378, 1798502798662, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798502798890, NULL);
+	(268262842531723, 1798511188482, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798511188728, NULL),
+	(78084983403584, 1798511188482, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798511188755, NULL),
+	(154547895959220, 1798511188482, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798511188770, NULL),
+	(198340704560420, 1798511188482, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798511188779, NULL),
+	(268262842531723, 1798511188745, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798511188798, NULL),
+	(98375919706068, 1798511188483, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798511188807, NULL),
+	(78084983403584, 1798511188788, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798511188816, NULL),
+	(154547895959220, 1798511188797, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798511188816, NULL),
+	(198340704560420, 1798511188810, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798511188822, NULL),
+	(78084983403584, 1798511188817, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798597588817, 1798511188817, NULL),
+	(154547895959220, 1798511188817, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(280865977375941, 1798511188483, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798511188859, NULL),
+	(98375919706068, 1798511188837, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798511188865, NULL),
+	(90959858012358, 1798511188483, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798511188933, NULL),
+	(90959858012358, 1798511188973, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798511189013, NULL),
+	(280865977375941, 1798511188913, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798511189023, NULL),
+	(90959858012358, 1798511189014, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL),
+	(280865977375941, 1798511189024, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL),
+	(133178337983327, 1798511188483, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798511189048, NULL),
+	(129275396568072, 1798511189184, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798597589184, 1798511189184, NULL),
+	(44008153463379, 1798511189220, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798511189231, NULL),
+	(44008153463379, 1798511189232, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798511189232, NULL),
+	(256203171892939, 1798511189276, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798511189282, NULL),
+	(256203171892939, 1798511189290, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798511189290, NULL),
+	(133178337983327, 1798511189060, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798511189164}', 1798595202798, NULL, NULL),
+	(256203171892939, 1798511188483, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798511189267, NULL),
+	(44008153463379, 1798511188483, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798511189315}', 1798583121178, 1798511189210, NULL),
+	(25422222917699, 1798511190346, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798511190308, NULL),
+	(25422222917699, 1798511190317, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(268262842531723, 1798511188798, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, 1798511189276, NULL);
 INSERT INTO holdfast.holdfast_saga_runner VALUES
 	('checkout', ''),
 	('child', ''),
 	('index', ''),
 	('report', ''),
-	('checkout', 'host:11014:9:9943e10b-ef3e'),
-	('child', 'host:11014:9:9943e10b-ef3e'),
-	('index', 'host:11014:9:9943e10b-ef3e'),
-	('report', 'host:11014:9:9943e10b-ef3e');
+	('checkout', 'host:25037:9:bdda5044-0569'),
+	('child', 'host:25037:9:bdda5044-0569'),
+	('index', 'host:25037:9:bdda5044-0569'),
+	('report', 'host:25037:9:bdda5044-0569');
 INSERT INTO holdfast.holdfast_saga_schedule VALUES
-	('report', 1798502795110, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:11014:9:9943e10b-ef3e","isFunction":true}]', NULL, NULL);
+	('report', 1798511188247, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:25037:9:bdda5044-0569","isFunction":true}]', NULL, NULL);
 INSERT INTO holdfast.holdfast_saga_signal VALUES
-	(1798502801074214, 'signalled', 171210474303862, 'checkout', 'approved', '4e2b3f27-dabf-416b-a00a-6861689e6001', 'null', 1798502801074, NULL),
-	(1798502801083589, 'cancelled', 261562118320124, 'checkout', '/cancel', '2eb04b05-5233-4467-8caa-8089ac909a71', NULL, 1798502801084, NULL);
+	(1798511190375083, 'signalled', 98375919706068, 'checkout', 'approved', '82ce4f8e-501e-46c2-9fbd-df82aff70c4d', 'null', 1798511190375, NULL),
+	(1798511190383037, 'cancelled', 90959858012358, 'checkout', '/cancel', '9e615484-454a-434f-88dd-9bb9933bd56e', NULL, 1798511190383, NULL);
 INSERT INTO holdfast.holdfast_schema VALUES
 	(1, 1, 1);
+INSERT INTO holdfast.holdfast_two_phase VALUES
+	('ad804bc497000fc09723be23', '7e3435c05f549d52', 'commit', '{"bank":"7724546722101219914/5"}', 'b211a44e-3de0-411d-91b7-aee7da5c68a0', 1798511189755, 1798511189786, 1798511189837, NULL, 964, 315360000000),
+	('15c84c3e91dfa33d0d34f45f', '7e3435c05f549d52', 'commit', '{"bank":"7724546722101219914/5"}', 'b211a44e-3de0-411d-91b7-aee7da5c68a0', 1798511189868, 1798511189875, NULL, NULL, 968, 315360000000);
+INSERT INTO holdfast.holdfast_two_phase_log VALUES
+	('default', '7e3435c05f549d52', '{"shop":"7724546722101219914/5 26740312 7724546722101219914/5 26740312","bank":"7724546722101219914/5 26740312 7724546722101219914/5 26740312"}', 0);
+INSERT INTO holdfast.holdfast_two_phase_receipt VALUES
+	('7e3435c05f549d52', 'bank', 1798511189755, 'ad804bc497000fc09723be23');
 INSERT INTO public.effect VALUES
 	('request', ''),
+	('completed reserve', ''),
 	('sleeping reserve', ''),
 	('parent reserve', ''),
-	('completed reserve', ''),
 	('waiting reserve', ''),
 	('signalled reserve', ''),
 	('asking reserve', ''),
-	('retrying reserve', ''),
 	('cancelled reserve', ''),
+	('retrying reserve', ''),
 	('compensating reserve', ''),
-	('completed ship', ''),
 	('stuck reserve', ''),
+	('completed ship', ''),
 	('billing handled', ''),
-	('asking cook', '["replies","asking~1czps761sc","cook"]'),
-	('cancelled cook', '["replies","cancelled~2kprz7wwl8","cook"]'),
+	('asking cook', '["replies","asking~2rk41r6nr9","cook"]'),
+	('cancelled cook', '["replies","cancelled~w8qdqy2ti","cook"]'),
+	('transfer finished credit', ''),
+	('transfer finished debit', ''),
+	('transfer decided credit', ''),
 	('crashed reserve', ''),
-	('given', '{"key":"96329558-a144-8970-83c4-a45b9d9978af","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTAyODAxMDUxMDAxXV0","id":"7825488622542424286","token":"1798502800458000"}');
-SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798502782259016, true);
+	('given', '{"key":"1bd8deaa-1b7e-802d-8e33-04d59d8f40b0","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTExMTkwMzU0MDAxXV0","id":"7825488622542424286","token":"1798511189905000"}');
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798511186756735, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_later_id_seq', 1, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_sequence_seq', 8, true);
 ALTER TABLE ONLY holdfast.holdfast_audit
@@ -968,10 +1138,10 @@ ALTER TABLE ONLY holdfast.holdfast_replica_record
     ADD CONSTRAINT holdfast_replica_record_pkey PRIMARY KEY (collection, record_key);
 ALTER TABLE ONLY holdfast.holdfast_saga_call
     ADD CONSTRAINT holdfast_saga_call_pkey PRIMARY KEY (incarnation, "position");
-ALTER TABLE ONLY holdfast.holdfast_saga_flow
-    ADD CONSTRAINT holdfast_saga_flow_pkey PRIMARY KEY (flow_key);
 ALTER TABLE ONLY holdfast.holdfast_saga
     ADD CONSTRAINT holdfast_saga_pkey PRIMARY KEY (id);
+ALTER TABLE ONLY holdfast.holdfast_saga_rate_window
+    ADD CONSTRAINT holdfast_saga_rate_window_pkey PRIMARY KEY (flow_key);
 ALTER TABLE ONLY holdfast.holdfast_saga_request
     ADD CONSTRAINT holdfast_saga_request_pkey PRIMARY KEY (request_id);
 ALTER TABLE ONLY holdfast.holdfast_saga_runner
@@ -1027,12 +1197,12 @@ CASE
 END)) WHERE ((debounce_key IS NOT NULL) AND (ended_at_ms IS NULL));
 CREATE INDEX holdfast_saga_ended ON holdfast.holdfast_saga USING btree (ended_at_ms) WHERE (ended_at_ms IS NOT NULL);
 CREATE INDEX holdfast_saga_expiry ON holdfast.holdfast_saga USING btree ((((ended_at_ms + retention_ms) + kept_ms))) WHERE (((ended_at_ms + retention_ms) + kept_ms) IS NOT NULL);
-CREATE INDEX holdfast_saga_flow_expiry ON holdfast.holdfast_saga_flow USING btree (((window_at_ms + window_ms)));
 CREATE INDEX holdfast_saga_flow_key ON holdfast.holdfast_saga USING btree (name, flow_key) WHERE ((flow_key IS NOT NULL) AND (held_epoch IS NOT NULL));
 CREATE INDEX holdfast_saga_interrupted ON holdfast.holdfast_saga USING btree (name) WHERE (interruptions >= 3);
 CREATE INDEX holdfast_saga_key ON holdfast.holdfast_saga USING btree (saga_key, started_at_ms, id) WHERE (saga_key IS NOT NULL);
 CREATE INDEX holdfast_saga_limited ON holdfast.holdfast_saga USING btree (name, urgency, flow_key, poll_at_ms) WHERE ((poll_at_ms IS NOT NULL) AND (flow_key IS NOT NULL));
 CREATE INDEX holdfast_saga_poll ON holdfast.holdfast_saga USING btree (name, poll_at_ms) WHERE ((poll_at_ms IS NOT NULL) AND (urgency >= 0));
+CREATE INDEX holdfast_saga_rate_window_expiry ON holdfast.holdfast_saga_rate_window USING btree (((window_at_ms + window_ms)));
 CREATE INDEX holdfast_saga_request_id ON holdfast.holdfast_saga_request USING btree (COALESCE(id, request_id));
 CREATE INDEX holdfast_saga_request_order ON holdfast.holdfast_saga_request USING btree (name, number);
 CREATE INDEX holdfast_saga_runner_owner ON holdfast.holdfast_saga_runner USING btree (owner);
@@ -1044,3 +1214,13 @@ CREATE INDEX holdfast_saga_urgency ON holdfast.holdfast_saga USING btree (name, 
 CREATE INDEX holdfast_two_phase_expiry ON holdfast.holdfast_two_phase USING btree (((begun_at_ms + retention_ms))) WHERE ((decision = 'abort'::text) AND (finished_at_ms IS NOT NULL));
 CREATE INDEX holdfast_two_phase_finished ON holdfast.holdfast_two_phase USING btree (log, decision, begun_at_ms, id) WHERE (finished_at_ms IS NOT NULL);
 CREATE INDEX holdfast_two_phase_open ON holdfast.holdfast_two_phase USING btree (log, begun_at_ms, id) WHERE (finished_at_ms IS NULL);
+UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7724546722101219914/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
+COMMIT;
+BEGIN;
+INSERT INTO public.effect SELECT ('("transfer decided debit","")'::public.effect).*;
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(7e3435c05f549d52,bank,1798511189868,15c84c3e91dfa33d0d34f45f)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:7e3435c05f549d52:15c84c3e91dfa33d0d34f45f:bank';
+BEGIN;
+INSERT INTO public.effect SELECT ('("transfer undecided debit","")'::public.effect).*;
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(7e3435c05f549d52,bank,1798511189873,dce74ad19b95c64d35068dc5)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:7e3435c05f549d52:dce74ad19b95c64d35068dc5:bank';

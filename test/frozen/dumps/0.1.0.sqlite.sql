@@ -2,70 +2,98 @@ PRAGMA foreign_keys=OFF;
 BEGIN TRANSACTION;
 CREATE TABLE IF NOT EXISTS "holdfast_schema" (id integer primary key, version integer not null, readable_from integer not null);
 INSERT INTO holdfast_schema VALUES(1,1,1);
-CREATE TABLE IF NOT EXISTS "holdfast_lease" (scope text not null, name text not null, owner text not null, epoch integer not null, until_ms integer not null, ttl_ms integer not null default 10000, heartbeat text, primary key (scope, name)) without rowid;
-INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798502807099,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798502807099,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798502806015,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798502807099,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798502806015,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/checkout','drain',1,1798502807099,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/child','drain',1,1798502807099,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/index','drain',1,1798502807099,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/report','drain',1,1798502807099,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798502807099,600000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:11014:24:9943e10b-ef3e',2,1798502817458,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:11014:24:9943e10b-ef3e',2,1798502817458,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:11014:24:9943e10b-ef3e',2,1798502817458,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:11014:24:9943e10b-ef3e',2,1798502817458,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:11014:24:9943e10b-ef3e',2,1798502817458,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:11014:24:9943e10b-ef3e',2,1798502817458,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:11014:24:9943e10b-ef3e',2,1798502817458,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:11014:24:9943e10b-ef3e',2,1798502817458,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:11014:24:9943e10b-ef3e','host:11014:24:9943e10b-ef3e',1,1798502817441,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:11014:25:9943e10b-ef3e',2,1798502817460,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:11014:25:9943e10b-ef3e',2,1798502817460,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:11014:25:9943e10b-ef3e',2,1798502817460,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:11014:25:9943e10b-ef3e',2,1798502817460,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:11014:25:9943e10b-ef3e',2,1798502817460,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:11014:25:9943e10b-ef3e',2,1798502817460,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:11014:25:9943e10b-ef3e',2,1798502817460,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:11014:25:9943e10b-ef3e',2,1798502817460,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:11014:25:9943e10b-ef3e','host:11014:25:9943e10b-ef3e',1,1798502817457,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:11014:15:9943e10b-ef3e',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:11014:15:9943e10b-ef3e',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:11014:15:9943e10b-ef3e',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:11014:15:9943e10b-ef3e',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:11014:15:9943e10b-ef3e',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:11014:15:9943e10b-ef3e',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:11014:15:9943e10b-ef3e',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:11014:15:9943e10b-ef3e',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:11014:26:9943e10b-ef3e',2,1798502817477,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:11014:26:9943e10b-ef3e',2,1798502817477,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:11014:26:9943e10b-ef3e',2,1798502817477,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:11014:26:9943e10b-ef3e',2,1798502817477,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:11014:26:9943e10b-ef3e',2,1798502817477,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:11014:26:9943e10b-ef3e',2,1798502817477,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:11014:26:9943e10b-ef3e',2,1798502817477,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:11014:26:9943e10b-ef3e',2,1798502817477,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:11014:26:9943e10b-ef3e','host:11014:26:9943e10b-ef3e',1,1798502817458,10000,NULL);
-INSERT INTO holdfast_lease VALUES('outbox/default/members','host:11014:23:9943e10b-ef3e','host:11014:23:9943e10b-ef3e',1,1798502817414,10000,NULL);
-INSERT INTO holdfast_lease VALUES('saga-runners/members','host:11014:22:9943e10b-ef3e','host:11014:22:9943e10b-ef3e',1,1798502817437,10000,'debf4882-5d21-4b4b-8dd2-485a68a8a74b');
-CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (id text not null, beat integer not null, until_ms integer not null, ttl_ms integer not null, primary key (id, beat));
-INSERT INTO holdfast_heartbeat VALUES('e4e260dc-22fd-4e42-93ec-16941df844fd',1,1798502815679,10000);
-INSERT INTO holdfast_heartbeat VALUES('f14c85eb-55ff-4cc6-ba29-d39f37887ea2',4,1798502816379,10000);
-INSERT INTO holdfast_heartbeat VALUES('debf4882-5d21-4b4b-8dd2-485a68a8a74b',4,1798502817414,10000);
-CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (scope text not null, id text not null, phase text not null, epoch integer not null, result text, recorded_at_ms integer not null, retention_ms integer not null default 604800000, primary key (scope, id, phase)) without rowid;
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798502806949,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798502806944,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~2rakp81gqh/cook:do','tickets',1,NULL,1798502807044,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~7m1muwsp0/cook:do','tickets',1,NULL,1798502807046,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798502806169,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~2rakp81gqh','',0,NULL,1798502807045,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~2rakp81gqh','cook/do',0,NULL,1798502807045,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~7m1muwsp0','',0,NULL,1798502807046,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~7m1muwsp0','cook/do',0,NULL,1798502807046,315360000000);
-CREATE TABLE IF NOT EXISTS "holdfast_fence" (resource text primary key, token integer not null, holder text not null) without rowid;
-INSERT INTO holdfast_fence VALUES('import',1798502807257000,'host:11014:21:9943e10b-ef3e/1');
+CREATE TABLE IF NOT EXISTS "holdfast_lease" (
+  scope text not null,
+  name text not null,
+  owner text not null,
+  epoch integer not null,
+  until_ms integer not null,
+  ttl_ms integer not null default 10000,
+  heartbeat text,
+  primary key (scope, name)
+) without rowid;
+INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798511191425,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798511191425,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798511191091,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798511191425,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798511191091,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/checkout','drain',1,1798511191425,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/child','drain',1,1798511191425,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/index','drain',1,1798511191425,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/report','drain',1,1798511191425,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798511191425,600000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:25037:24:bdda5044-0569',2,1798511201501,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:25037:24:bdda5044-0569',2,1798511201501,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:25037:24:bdda5044-0569',2,1798511201501,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:25037:24:bdda5044-0569',2,1798511201501,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:25037:24:bdda5044-0569',2,1798511201501,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:25037:24:bdda5044-0569',2,1798511201501,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:25037:24:bdda5044-0569',2,1798511201501,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:25037:24:bdda5044-0569',2,1798511201501,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:25037:24:bdda5044-0569','host:25037:24:bdda5044-0569',1,1798511201496,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:25037:25:bdda5044-0569',2,1798511201501,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:25037:25:bdda5044-0569',2,1798511201501,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:25037:25:bdda5044-0569',2,1798511201501,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:25037:25:bdda5044-0569',2,1798511201501,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:25037:25:bdda5044-0569',2,1798511201501,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:25037:25:bdda5044-0569',2,1798511201501,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:25037:25:bdda5044-0569',2,1798511201501,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:25037:25:bdda5044-0569',2,1798511201501,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:25037:25:bdda5044-0569','host:25037:25:bdda5044-0569',1,1798511201497,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:25037:15:bdda5044-0569',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:25037:15:bdda5044-0569',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:25037:15:bdda5044-0569',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:25037:15:bdda5044-0569',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:25037:15:bdda5044-0569',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:25037:15:bdda5044-0569',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:25037:15:bdda5044-0569',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:25037:15:bdda5044-0569',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:25037:26:bdda5044-0569',2,1798511201502,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:25037:26:bdda5044-0569',2,1798511201502,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:25037:26:bdda5044-0569',2,1798511201502,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:25037:26:bdda5044-0569',2,1798511201502,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:25037:26:bdda5044-0569',2,1798511201502,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:25037:26:bdda5044-0569',2,1798511201502,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:25037:26:bdda5044-0569',2,1798511201502,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:25037:26:bdda5044-0569',2,1798511201502,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:25037:26:bdda5044-0569','host:25037:26:bdda5044-0569',1,1798511201497,10000,NULL);
+INSERT INTO holdfast_lease VALUES('outbox/default/members','host:25037:23:bdda5044-0569','host:25037:23:bdda5044-0569',1,1798511201487,10000,NULL);
+INSERT INTO holdfast_lease VALUES('saga-runners/members','host:25037:22:bdda5044-0569','host:25037:22:bdda5044-0569',1,1798511201489,10000,'3b512e9a-eaf7-440a-a2c1-ad819c35dbcb');
+CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
+  id text not null,
+  beat integer not null,
+  until_ms integer not null,
+  ttl_ms integer not null,
+  primary key (id, beat)
+);
+INSERT INTO holdfast_heartbeat VALUES('a8ba12e1-871e-4eb9-aafc-5289629df3e1',1,1798511201064,10000);
+INSERT INTO holdfast_heartbeat VALUES('bd4b6e8a-b664-4512-b923-f675194c4f23',4,1798511201204,10000);
+INSERT INTO holdfast_heartbeat VALUES('3b512e9a-eaf7-440a-a2c1-ad819c35dbcb',4,1798511201489,10000);
+CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
+  scope text not null,
+  id text not null,
+  phase text not null,
+  epoch integer not null,
+  result text,
+  recorded_at_ms integer not null,
+  retention_ms integer not null default 604800000,
+  primary key (scope, id, phase)
+) without rowid;
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798511191342,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798511191341,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~167laq8cec/cook:do','tickets',1,NULL,1798511191395,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~nmigvotyr/cook:do','tickets',1,NULL,1798511191397,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798511191103,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~167laq8cec','',0,NULL,1798511191396,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~167laq8cec','cook/do',0,NULL,1798511191396,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~nmigvotyr','',0,NULL,1798511191397,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~nmigvotyr','cook/do',0,NULL,1798511191397,315360000000);
+CREATE TABLE IF NOT EXISTS "holdfast_fence" (
+  resource text primary key,
+  token integer not null,
+  holder text not null
+) without rowid;
+INSERT INTO holdfast_fence VALUES('import',1798511191455000,'host:25037:21:bdda5044-0569/1');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   sequence integer primary key autoincrement,
   name text not null,
@@ -79,8 +107,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798502807921,NULL,'c2814e8b-d293-49a6-8a2d-afcda51f445e','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2bf1ef881-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798502807680001]],"alive":[["berlin",1798502807680001,{"at":"01a2bf1ef881-0000-berlin","value":"soup"}]]}}',NULL);
-INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798502807921,NULL,'9b3b872a-db06-4195-bce9-8577e250aecd','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798511191586,NULL,'8b0cd627-1d91-43ca-81e8-4122f777764f','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2bf9ee61f-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798511191583001]],"alive":[["berlin",1798511191583001,{"at":"01a2bf9ee61f-0000-berlin","value":"soup"}]]}}',NULL);
+INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798511191591,NULL,'6691019d-82b0-43eb-a7ac-82d2fc57deab','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   id integer primary key autoincrement,
   name text not null,
@@ -93,7 +121,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798589206185,1798502806185,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798597591109,1798511191109,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_parked" (
   name text not null,
   partition_no integer not null,
@@ -135,71 +163,178 @@ CREATE TABLE IF NOT EXISTS "holdfast_dead_letter" (
   cause text not null default '',
   error text
 );
-INSERT INTO holdfast_dead_letter VALUES('b62713c7-6358-4fbc-be5a-026fd1926cba','inbox/billing',7,1,0,NULL,0,1798502806951,1798502806173,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
-CREATE TABLE IF NOT EXISTS "holdfast_inbox_attempt" (scope text not null, id text not null, phase text not null, attempts integer not null, started_at_ms integer not null, primary key (scope, id, phase)) without rowid;
-CREATE TABLE IF NOT EXISTS "holdfast_inbox_session" (scope text not null, partition_no integer not null, owner text not null, primary key (scope, partition_no));
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:11014:24:9943e10b-ef3e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:11014:24:9943e10b-ef3e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:11014:24:9943e10b-ef3e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:11014:24:9943e10b-ef3e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:11014:24:9943e10b-ef3e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:11014:24:9943e10b-ef3e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:11014:24:9943e10b-ef3e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:11014:24:9943e10b-ef3e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:11014:25:9943e10b-ef3e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:11014:25:9943e10b-ef3e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:11014:25:9943e10b-ef3e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:11014:25:9943e10b-ef3e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:11014:25:9943e10b-ef3e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:11014:25:9943e10b-ef3e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:11014:25:9943e10b-ef3e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:11014:25:9943e10b-ef3e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:11014:26:9943e10b-ef3e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:11014:26:9943e10b-ef3e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:11014:26:9943e10b-ef3e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:11014:26:9943e10b-ef3e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:11014:26:9943e10b-ef3e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:11014:26:9943e10b-ef3e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:11014:26:9943e10b-ef3e');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:11014:26:9943e10b-ef3e');
-CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (scope text not null, topic text not null, partition_no integer not null, key_queue text not null, sequence integer not null, attempt integer not null, parked_at_ms integer not null, due_at_ms integer not null, published_at_ms text not null, message_id text not null, message_key text, headers text not null, payload text not null, error text, request text, primary key (message_id, scope, topic));
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798502806698001,2,1798502806690,1798562864724,'1798502806179','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798502806698002,1,1798502806690,1798502806945,'1798502806180','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
-CREATE TABLE IF NOT EXISTS "holdfast_queue_head" (id integer primary key, next_offset integer not null default 0, broker text) without rowid;
+INSERT INTO holdfast_dead_letter VALUES('4ed63f59-a331-4ae3-9197-4af85ac687d5','inbox/billing',7,1,0,NULL,0,1798511191343,1798511191107,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+CREATE TABLE IF NOT EXISTS "holdfast_inbox_attempt" (
+  scope text not null,
+  id text not null,
+  phase text not null,
+  attempts integer not null,
+  started_at_ms integer not null,
+  primary key (scope, id, phase)
+) without rowid;
+CREATE TABLE IF NOT EXISTS "holdfast_inbox_session" (
+  scope text not null,
+  partition_no integer not null,
+  owner text not null,
+  primary key (scope, partition_no)
+);
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:25037:24:bdda5044-0569');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:25037:24:bdda5044-0569');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:25037:24:bdda5044-0569');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:25037:24:bdda5044-0569');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:25037:24:bdda5044-0569');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:25037:24:bdda5044-0569');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:25037:24:bdda5044-0569');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:25037:24:bdda5044-0569');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:25037:25:bdda5044-0569');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:25037:25:bdda5044-0569');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:25037:25:bdda5044-0569');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:25037:25:bdda5044-0569');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:25037:25:bdda5044-0569');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:25037:25:bdda5044-0569');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:25037:25:bdda5044-0569');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:25037:25:bdda5044-0569');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:25037:26:bdda5044-0569');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:25037:26:bdda5044-0569');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:25037:26:bdda5044-0569');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:25037:26:bdda5044-0569');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:25037:26:bdda5044-0569');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:25037:26:bdda5044-0569');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:25037:26:bdda5044-0569');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:25037:26:bdda5044-0569');
+CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
+  scope text not null,
+  topic text not null,
+  partition_no integer not null,
+  key_queue text not null,
+  sequence integer not null,
+  attempt integer not null,
+  parked_at_ms integer not null,
+  due_at_ms integer not null,
+  published_at_ms text not null,
+  message_id text not null,
+  message_key text,
+  headers text not null,
+  payload text not null,
+  error text,
+  request text,
+  primary key (message_id, scope, topic)
+);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798511191247001,2,1798511191246,1798595875060,'1798511191107','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798511191247002,1,1798511191246,1798511191342,'1798511191108','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
+CREATE TABLE IF NOT EXISTS "holdfast_queue_head" (
+  id integer primary key,
+  next_offset integer not null default 0,
+  broker text
+) without rowid;
 INSERT INTO holdfast_queue_head VALUES(1,6,NULL);
-CREATE TABLE IF NOT EXISTS "holdfast_queue_topic" (topic text primary key, removed integer not null, first_offset integer not null default 0);
+CREATE TABLE IF NOT EXISTS "holdfast_queue_topic" (
+  topic text primary key,
+  removed integer not null,
+  first_offset integer not null default 0
+);
 INSERT INTO holdfast_queue_topic VALUES('orders',0,0);
 INSERT INTO holdfast_queue_topic VALUES('tickets',0,0);
 INSERT INTO holdfast_queue_topic VALUES('replies',0,0);
-CREATE TABLE IF NOT EXISTS "holdfast_queue_group" (id integer primary key, topic text not null, group_name text not null, partitions integer not null, unique (topic, group_name));
-INSERT INTO holdfast_queue_group VALUES(65914426527685,'orders','billing',8);
-INSERT INTO holdfast_queue_group VALUES(105959054657102,'tickets','kitchen',8);
-INSERT INTO holdfast_queue_group VALUES(107353702989971,'orders','mail',8);
-INSERT INTO holdfast_queue_group VALUES(112655943800501,'replies','sagas',8);
-CREATE TABLE IF NOT EXISTS "holdfast_consumer" (topic text not null, name text not null, group_name text not null, renames integer not null default 0, deployed_at_ms integer, removed_at_offset integer, primary key (topic, name));
+CREATE TABLE IF NOT EXISTS "holdfast_queue_group" (
+  id integer primary key,
+  topic text not null,
+  group_name text not null,
+  partitions integer not null,
+  unique (topic, group_name)
+);
+INSERT INTO holdfast_queue_group VALUES(27412734134417,'orders','billing',8);
+INSERT INTO holdfast_queue_group VALUES(46264957352162,'tickets','kitchen',8);
+INSERT INTO holdfast_queue_group VALUES(111703460930558,'replies','sagas',8);
+INSERT INTO holdfast_queue_group VALUES(125128779829675,'orders','mail',8);
+CREATE TABLE IF NOT EXISTS "holdfast_consumer" (
+  topic text not null,
+  name text not null,
+  group_name text not null,
+  renames integer not null default 0,
+  deployed_at_ms integer,
+  removed_at_offset integer,
+  primary key (topic, name)
+);
 INSERT INTO holdfast_consumer VALUES('orders','mail','mail',0,NULL,NULL);
 INSERT INTO holdfast_consumer VALUES('orders','billing','billing',0,NULL,NULL);
 INSERT INTO holdfast_consumer VALUES('tickets','kitchen','kitchen',0,NULL,NULL);
 INSERT INTO holdfast_consumer VALUES('replies','sagas','sagas',0,NULL,NULL);
-CREATE TABLE IF NOT EXISTS "holdfast_queue_message" (log_offset integer not null, published_at_ms integer not null, appended_at_ms integer not null, partition_no smallint not null, has_random_id smallint not null default 0, topic text not null, message_id text not null, message_key text, payload text not null, headers text, primary key (topic, log_offset)) without rowid;
-INSERT INTO holdfast_queue_message VALUES(0,1798502806172,1798502806690,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(1,1798502806173,1798502806690,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(2,1798502806179,1798502806690,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(3,1798502806180,1798502806690,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(4,1798502807001,1798502807035,11,0,'tickets','asking~2rakp81gqh/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~2rakp81gqh","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
-INSERT INTO holdfast_queue_message VALUES(5,1798502807001,1798502807035,15,0,'tickets','cancelled~7m1muwsp0/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~7m1muwsp0","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
-CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (group_id integer not null, log_offset integer not null, appended_at_ms integer not null, partition_no integer not null, primary key (group_id, partition_no, log_offset)) without rowid;
-INSERT INTO holdfast_queue_pending VALUES(107353702989971,2,1798502806690,1);
-INSERT INTO holdfast_queue_pending VALUES(107353702989971,3,1798502806690,1);
-INSERT INTO holdfast_queue_pending VALUES(107353702989971,0,1798502806690,5);
-INSERT INTO holdfast_queue_pending VALUES(107353702989971,1,1798502806690,7);
-CREATE TABLE IF NOT EXISTS "holdfast_two_phase_log" (name text primary key, id text not null, verified text not null default '{}', pruned_before_ms integer not null default 0) without rowid;
-CREATE TABLE IF NOT EXISTS "holdfast_two_phase" (id text primary key, log text not null, decision text not null, participants text not null, decided_by text not null, begun_at_ms integer not null, decided_at_ms integer not null, finished_at_ms integer, lost_in text, xid integer, retention_ms integer not null default 3600000) without rowid;
-CREATE TABLE IF NOT EXISTS "holdfast_two_phase_receipt" (log text not null, participant text not null, begun_at_ms integer not null, id text not null, primary key (log, participant, begun_at_ms, id)) without rowid;
-CREATE TABLE IF NOT EXISTS "holdfast_two_phase_pruned" (log text not null, participant text not null, before_ms integer not null, primary key (log, participant)) without rowid;
-CREATE TABLE IF NOT EXISTS "holdfast_lock" (name text primary key, token integer not null, entries text not null, changed_ms integer not null) without rowid;
-INSERT INTO holdfast_lock VALUES('import',1798502807257000,'[{"holder":"host:11014:21:9943e10b-ef3e/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798502807257);
-CREATE TABLE IF NOT EXISTS "holdfast_id_counter" (name text not null, instance integer not null, next_sequence integer not null, primary key (name, instance)) without rowid;
+CREATE TABLE IF NOT EXISTS "holdfast_queue_message" (
+  log_offset integer not null,
+  published_at_ms integer not null,
+  appended_at_ms integer not null,
+  partition_no smallint not null,
+  has_random_id smallint not null default 0,
+  topic text not null,
+  message_id text not null,
+  message_key text,
+  payload text not null,
+  headers text,
+  primary key (topic, log_offset)
+) without rowid;
+INSERT INTO holdfast_queue_message VALUES(0,1798511191106,1798511191246,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(1,1798511191107,1798511191246,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(2,1798511191107,1798511191246,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(3,1798511191108,1798511191246,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(4,1798511191363,1798511191391,11,0,'tickets','asking~167laq8cec/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~167laq8cec","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(5,1798511191363,1798511191391,15,0,'tickets','cancelled~nmigvotyr/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~nmigvotyr","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
+  group_id integer not null,
+  log_offset integer not null,
+  appended_at_ms integer not null,
+  partition_no integer not null,
+  primary key (group_id, partition_no, log_offset)
+) without rowid;
+INSERT INTO holdfast_queue_pending VALUES(125128779829675,2,1798511191246,1);
+INSERT INTO holdfast_queue_pending VALUES(125128779829675,3,1798511191246,1);
+INSERT INTO holdfast_queue_pending VALUES(125128779829675,0,1798511191246,5);
+INSERT INTO holdfast_queue_pending VALUES(125128779829675,1,1798511191246,7);
+CREATE TABLE IF NOT EXISTS "holdfast_two_phase_log" (
+  name text primary key,
+  id text not null,
+  verified text not null default '{}',
+  pruned_before_ms integer not null default 0
+) without rowid;
+CREATE TABLE IF NOT EXISTS "holdfast_two_phase" (
+  id text primary key,
+  log text not null,
+  decision text not null,
+  participants text not null,
+  decided_by text not null,
+  begun_at_ms integer not null,
+  decided_at_ms integer not null,
+  finished_at_ms integer,
+  lost_in text,
+  xid integer,
+  retention_ms integer not null default 3600000
+) without rowid;
+CREATE TABLE IF NOT EXISTS "holdfast_two_phase_receipt" (
+  log text not null,
+  participant text not null,
+  begun_at_ms integer not null,
+  id text not null,
+  primary key (log, participant, begun_at_ms, id)
+) without rowid;
+CREATE TABLE IF NOT EXISTS "holdfast_two_phase_pruned" (
+  log text not null,
+  participant text not null,
+  before_ms integer not null,
+  primary key (log, participant)
+) without rowid;
+CREATE TABLE IF NOT EXISTS "holdfast_lock" (
+  name text primary key,
+  token integer not null,
+  entries text not null,
+  changed_ms integer not null
+) without rowid;
+INSERT INTO holdfast_lock VALUES('import',1798511191455000,'[{"holder":"host:25037:21:bdda5044-0569/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798511191455);
+CREATE TABLE IF NOT EXISTS "holdfast_id_counter" (
+  name text not null,
+  instance integer not null,
+  next_sequence integer not null,
+  primary key (name, instance)
+) without rowid;
 INSERT INTO holdfast_id_counter VALUES('ids',1,4096);
 CREATE TABLE IF NOT EXISTS "holdfast_saga" (
   incarnation integer not null,
@@ -261,21 +396,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga" (
     when flow_key is not null then '/queue'
     else '/runner' end) stored
 );
-INSERT INTO holdfast_saga VALUES(24211354466265,1798502806194,NULL,NULL,NULL,315360000000,0,0,'completed','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:11014:16:9943e10b-ef3e',NULL,1798502807018,'completed','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL);
-INSERT INTO holdfast_saga VALUES(252232937690216,1798502806194,NULL,NULL,NULL,315360000000,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798589206963,1,'host:11014:16:9943e10b-ef3e',NULL,NULL,'running',NULL,'sleep "wait"');
-INSERT INTO holdfast_saga VALUES(45937397325862,1798502806195,NULL,NULL,NULL,315360000000,0,0,'parent','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:11014:16:9943e10b-ef3e',NULL,NULL,'running',NULL,'saga "parent/child"');
-INSERT INTO holdfast_saga VALUES(254466244130886,1798502806195,NULL,NULL,NULL,315360000000,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:11014:16:9943e10b-ef3e',NULL,NULL,'running',NULL,'signal "approved"');
-INSERT INTO holdfast_saga VALUES(171520230230885,1798502806196,NULL,NULL,NULL,315360000000,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:11014:16:9943e10b-ef3e',NULL,NULL,'running',NULL,'signal "approved"');
-INSERT INTO holdfast_saga VALUES(280118583285497,1798502806206,NULL,NULL,NULL,315360000000,0,0,'asking','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:11014:16:9943e10b-ef3e',NULL,NULL,'running',NULL,'the reply to "cook"');
-INSERT INTO holdfast_saga VALUES(21475339919172,1798502806209,NULL,NULL,NULL,315360000000,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:11014:16:9943e10b-ef3e',NULL,NULL,'running',NULL,'the reply to "cook"');
-INSERT INTO holdfast_saga VALUES(225918403814677,1798502806210,NULL,NULL,NULL,315360000000,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798502807484,2,'host:11014:22:9943e10b-ef3e',1,NULL,'running',NULL,'retry of do "charge"');
-INSERT INTO holdfast_saga VALUES(52215071579797,1798502806222,NULL,NULL,NULL,315360000000,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798502807484,2,'host:11014:22:9943e10b-ef3e',1,NULL,'compensating',NULL,'retry of compensate "reserve"');
-INSERT INTO holdfast_saga VALUES(160861243606976,1798502806222,NULL,NULL,NULL,315360000000,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:11014:16:9943e10b-ef3e',NULL,NULL,'stuck',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}');
-INSERT INTO holdfast_saga VALUES(98900422760960,1798502806228,NULL,NULL,NULL,315360000000,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798589206228,0,NULL,NULL,NULL,'running',NULL,NULL);
-INSERT INTO holdfast_saga VALUES(206878546196965,1798502806229,NULL,NULL,NULL,2592000000,0,0,'5489f5fb-1b59-4c75-af92-c8d4e9ac8a22','index',NULL,NULL,'page','','page',NULL,NULL,'hBSe1SrjMv-5LVbU','"last"',NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798589206241,0,NULL,NULL,NULL,'running',NULL,NULL);
-INSERT INTO holdfast_saga VALUES(188999048124080,1798502807000,NULL,45937397325862,NULL,315360000000,0,0,'parent/child','child',NULL,'parent',NULL,NULL,NULL,NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798589207015,1,'host:11014:16:9943e10b-ef3e',NULL,NULL,'running',NULL,'sleep "wait"');
-INSERT INTO holdfast_saga VALUES(222114530680565,1798502807558,NULL,NULL,NULL,315360000000,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798502807558,1,'host:11014:22:9943e10b-ef3e',1,NULL,'running',NULL,NULL);
-INSERT INTO holdfast_saga VALUES(47564480476421,1798502807755,NULL,NULL,NULL,315360000000,0,0,'new','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798502807755,1,'host:11014:22:9943e10b-ef3e',1,NULL,'running',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(233946552039578,1798511191110,NULL,NULL,NULL,315360000000,0,0,'completed','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:25037:16:bdda5044-0569',NULL,1798511191372,'completed','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL);
+INSERT INTO holdfast_saga VALUES(228043168312281,1798511191110,NULL,NULL,NULL,315360000000,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798597591353,1,'host:25037:16:bdda5044-0569',NULL,NULL,'running',NULL,'sleep "wait"');
+INSERT INTO holdfast_saga VALUES(211001788476675,1798511191112,NULL,NULL,NULL,315360000000,0,0,'parent','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:25037:16:bdda5044-0569',NULL,NULL,'running',NULL,'saga "parent/child"');
+INSERT INTO holdfast_saga VALUES(163195958087685,1798511191112,NULL,NULL,NULL,315360000000,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:25037:16:bdda5044-0569',NULL,NULL,'running',NULL,'signal "approved"');
+INSERT INTO holdfast_saga VALUES(27313237203657,1798511191113,NULL,NULL,NULL,315360000000,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:25037:16:bdda5044-0569',NULL,NULL,'running',NULL,'signal "approved"');
+INSERT INTO holdfast_saga VALUES(119081526411972,1798511191114,NULL,NULL,NULL,315360000000,0,0,'asking','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:25037:16:bdda5044-0569',NULL,NULL,'running',NULL,'the reply to "cook"');
+INSERT INTO holdfast_saga VALUES(66649742249139,1798511191114,NULL,NULL,NULL,315360000000,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:25037:16:bdda5044-0569',NULL,NULL,'running',NULL,'the reply to "cook"');
+INSERT INTO holdfast_saga VALUES(228896532600192,1798511191114,NULL,NULL,NULL,315360000000,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798511191507,2,'host:25037:22:bdda5044-0569',1,NULL,'running',NULL,'retry of do "charge"');
+INSERT INTO holdfast_saga VALUES(281093514864135,1798511191140,NULL,NULL,NULL,315360000000,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798511191507,2,'host:25037:22:bdda5044-0569',1,NULL,'compensating',NULL,'retry of compensate "reserve"');
+INSERT INTO holdfast_saga VALUES(200337141510448,1798511191141,NULL,NULL,NULL,315360000000,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:25037:16:bdda5044-0569',NULL,NULL,'stuck',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}');
+INSERT INTO holdfast_saga VALUES(227939493559811,1798511191142,NULL,NULL,NULL,315360000000,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798597591142,0,NULL,NULL,NULL,'running',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(123891471112310,1798511191142,NULL,NULL,NULL,2592000000,0,0,'ca937bf0-c238-4279-a889-5c4607dad9dd','index',NULL,NULL,'page','','page',NULL,NULL,'hBSe1SrjMv-5LVbU','"last"',NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798597591142,0,NULL,NULL,NULL,'running',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(155391941763235,1798511191363,NULL,211001788476675,NULL,315360000000,0,0,'parent/child','child',NULL,'parent',NULL,NULL,NULL,NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798597591368,1,'host:25037:16:bdda5044-0569',NULL,NULL,'running',NULL,'sleep "wait"');
+INSERT INTO holdfast_saga VALUES(117207685294142,1798511191561,NULL,NULL,NULL,315360000000,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798511191561,1,'host:25037:22:bdda5044-0569',1,NULL,'running',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(55973428176040,1798511191585,NULL,NULL,NULL,315360000000,0,0,'new','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798511191585,1,'host:25037:22:bdda5044-0569',1,NULL,'running',NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_call" (
   incarnation integer not null,
   began_at_ms integer not null,
@@ -300,36 +435,36 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_call" (
   finished_at_ms integer,
   primary key (incarnation, position)
 ) without rowid;
-INSERT INTO holdfast_saga_call VALUES(21475339919172,1798502806842,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798502806878,NULL);
-INSERT INTO holdfast_saga_call VALUES(21475339919172,1798502806904,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798502806962,NULL);
-INSERT INTO holdfast_saga_call VALUES(21475339919172,1798502806966,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(24211354466265,1798502806842,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798502806843,NULL);
-INSERT INTO holdfast_saga_call VALUES(24211354466265,1798502806904,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798502806962,NULL);
-INSERT INTO holdfast_saga_call VALUES(24211354466265,1798502806965,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,1798502807003,NULL);
-INSERT INTO holdfast_saga_call VALUES(45937397325862,1798502806842,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798502806857,NULL);
-INSERT INTO holdfast_saga_call VALUES(45937397325862,1798502806904,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798502806962,NULL);
-INSERT INTO holdfast_saga_call VALUES(45937397325862,1798502806965,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(52215071579797,1798502806964,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798502806964,NULL);
-INSERT INTO holdfast_saga_call VALUES(52215071579797,1798502806842,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798502807015}',1798585357585,1798502806887,NULL);
-INSERT INTO holdfast_saga_call VALUES(52215071579797,1798502806904,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798502806962,NULL);
-INSERT INTO holdfast_saga_call VALUES(160861243606976,1798502806965,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798502806965,NULL);
-INSERT INTO holdfast_saga_call VALUES(160861243606976,1798502806842,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798502806899,NULL);
-INSERT INTO holdfast_saga_call VALUES(160861243606976,1798502806904,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798502806962,NULL);
-INSERT INTO holdfast_saga_call VALUES(171520230230885,1798502806842,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798502806869,NULL);
-INSERT INTO holdfast_saga_call VALUES(171520230230885,1798502806904,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798502806962,NULL);
-INSERT INTO holdfast_saga_call VALUES(188999048124080,1798502807015,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798589207015,1798502807015,NULL);
-INSERT INTO holdfast_saga_call VALUES(222114530680565,1798502807559,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798502807657,NULL);
-INSERT INTO holdfast_saga_call VALUES(222114530680565,1798502807658,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(225918403814677,1798502806842,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798502806879,NULL);
-INSERT INTO holdfast_saga_call VALUES(225918403814677,1798502806904,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798502806959}',1798553498250,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(252232937690216,1798502806842,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798502806855,NULL);
-INSERT INTO holdfast_saga_call VALUES(252232937690216,1798502806904,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798502806962,NULL);
-INSERT INTO holdfast_saga_call VALUES(252232937690216,1798502806963,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798589206963,1798502806963,NULL);
-INSERT INTO holdfast_saga_call VALUES(254466244130886,1798502806842,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798502806863,NULL);
-INSERT INTO holdfast_saga_call VALUES(254466244130886,1798502806904,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798502806962,NULL);
-INSERT INTO holdfast_saga_call VALUES(280118583285497,1798502806842,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798502806870,NULL);
-INSERT INTO holdfast_saga_call VALUES(280118583285497,1798502806904,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798502806962,NULL);
-INSERT INTO holdfast_saga_call VALUES(280118583285497,1798502806966,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(27313237203657,1798511191291,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798511191302,NULL);
+INSERT INTO holdfast_saga_call VALUES(27313237203657,1798511191315,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798511191351,NULL);
+INSERT INTO holdfast_saga_call VALUES(66649742249139,1798511191291,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798511191306,NULL);
+INSERT INTO holdfast_saga_call VALUES(66649742249139,1798511191315,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798511191351,NULL);
+INSERT INTO holdfast_saga_call VALUES(66649742249139,1798511191354,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(117207685294142,1798511191562,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798511191569,NULL);
+INSERT INTO holdfast_saga_call VALUES(117207685294142,1798511191570,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(119081526411972,1798511191291,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798511191306,NULL);
+INSERT INTO holdfast_saga_call VALUES(119081526411972,1798511191315,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798511191351,NULL);
+INSERT INTO holdfast_saga_call VALUES(119081526411972,1798511191354,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(155391941763235,1798511191368,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798597591368,1798511191368,NULL);
+INSERT INTO holdfast_saga_call VALUES(163195958087685,1798511191291,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798511191301,NULL);
+INSERT INTO holdfast_saga_call VALUES(163195958087685,1798511191315,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798511191351,NULL);
+INSERT INTO holdfast_saga_call VALUES(200337141510448,1798511191354,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798511191354,NULL);
+INSERT INTO holdfast_saga_call VALUES(200337141510448,1798511191291,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798511191313,NULL);
+INSERT INTO holdfast_saga_call VALUES(200337141510448,1798511191315,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798511191351,NULL);
+INSERT INTO holdfast_saga_call VALUES(211001788476675,1798511191291,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798511191300,NULL);
+INSERT INTO holdfast_saga_call VALUES(211001788476675,1798511191315,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798511191351,NULL);
+INSERT INTO holdfast_saga_call VALUES(211001788476675,1798511191354,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(228043168312281,1798511191291,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798511191294,NULL);
+INSERT INTO holdfast_saga_call VALUES(228043168312281,1798511191315,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798511191351,NULL);
+INSERT INTO holdfast_saga_call VALUES(228043168312281,1798511191353,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798597591353,1798511191353,NULL);
+INSERT INTO holdfast_saga_call VALUES(228896532600192,1798511191291,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798511191312,NULL);
+INSERT INTO holdfast_saga_call VALUES(228896532600192,1798511191315,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798511191350}',1798577739279,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(233946552039578,1798511191291,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798511191293,NULL);
+INSERT INTO holdfast_saga_call VALUES(233946552039578,1798511191314,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798511191351,NULL);
+INSERT INTO holdfast_saga_call VALUES(233946552039578,1798511191354,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,1798511191368,NULL);
+INSERT INTO holdfast_saga_call VALUES(281093514864135,1798511191353,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798511191353,NULL);
+INSERT INTO holdfast_saga_call VALUES(281093514864135,1798511191291,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798511191368}',1798583767241,1798511191313,NULL);
+INSERT INTO holdfast_saga_call VALUES(281093514864135,1798511191315,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798511191351,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_signal" (
   number integer primary key,
   saga_id text not null,
@@ -342,20 +477,38 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_signal" (
   refusal text,
   unique (incarnation, name, id)
 );
-INSERT INTO holdfast_saga_signal VALUES(1,'signalled',171520230230885,'checkout','approved','3f046f27-ef59-4d64-b707-a37055125436','null',1798502807756,NULL);
-INSERT INTO holdfast_saga_signal VALUES(2,'cancelled',21475339919172,'checkout','/cancel','912711bc-d338-4419-ae14-ce25d0f064e8',NULL,1798502807818,NULL);
-CREATE TABLE IF NOT EXISTS "holdfast_saga_schedule" (name text primary key, last_tick_ms integer not null, cron text not null, timezone text not null, saga_name text not null default '', runners text not null default '[]', run_id text, requested_at_ms integer) without rowid;
-INSERT INTO holdfast_saga_schedule VALUES('report',1798502806328,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:11014:22:9943e10b-ef3e","isFunction":true}]',NULL,NULL);
-CREATE TABLE IF NOT EXISTS "holdfast_saga_runner" (name text not null, owner text not null, primary key (name, owner)) without rowid;
+INSERT INTO holdfast_saga_signal VALUES(1,'signalled',27313237203657,'checkout','approved','0f14b5eb-4626-4514-85c0-40870ea0571e','null',1798511191585,NULL);
+INSERT INTO holdfast_saga_signal VALUES(2,'cancelled',66649742249139,'checkout','/cancel','aea69ea3-270c-41a2-b528-7923de02b314',NULL,1798511191586,NULL);
+CREATE TABLE IF NOT EXISTS "holdfast_saga_schedule" (
+  name text primary key,
+  last_tick_ms integer not null,
+  cron text not null,
+  timezone text not null,
+  saga_name text not null default '',
+  runners text not null default '[]',
+  run_id text,
+  requested_at_ms integer
+) without rowid;
+INSERT INTO holdfast_saga_schedule VALUES('report',1798511191174,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:25037:22:bdda5044-0569","isFunction":true}]',NULL,NULL);
+CREATE TABLE IF NOT EXISTS "holdfast_saga_runner" (
+  name text not null,
+  owner text not null,
+  primary key (name, owner)
+) without rowid;
 INSERT INTO holdfast_saga_runner VALUES('checkout','');
 INSERT INTO holdfast_saga_runner VALUES('child','');
 INSERT INTO holdfast_saga_runner VALUES('index','');
 INSERT INTO holdfast_saga_runner VALUES('report','');
-INSERT INTO holdfast_saga_runner VALUES('checkout','host:11014:22:9943e10b-ef3e');
-INSERT INTO holdfast_saga_runner VALUES('child','host:11014:22:9943e10b-ef3e');
-INSERT INTO holdfast_saga_runner VALUES('index','host:11014:22:9943e10b-ef3e');
-INSERT INTO holdfast_saga_runner VALUES('report','host:11014:22:9943e10b-ef3e');
-CREATE TABLE IF NOT EXISTS "holdfast_saga_flow" (flow_key text primary key, window_at_ms integer not null, window_ms integer not null, used integer not null) without rowid;
+INSERT INTO holdfast_saga_runner VALUES('checkout','host:25037:22:bdda5044-0569');
+INSERT INTO holdfast_saga_runner VALUES('child','host:25037:22:bdda5044-0569');
+INSERT INTO holdfast_saga_runner VALUES('index','host:25037:22:bdda5044-0569');
+INSERT INTO holdfast_saga_runner VALUES('report','host:25037:22:bdda5044-0569');
+CREATE TABLE IF NOT EXISTS "holdfast_saga_rate_window" (
+  flow_key text primary key,
+  window_at_ms integer not null,
+  window_ms integer not null,
+  used integer not null
+) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_saga_request" (
   number integer primary key,
   request_id text not null unique,
@@ -379,7 +532,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_record" (
   retention_ms integer not null default 0,
   primary key (collection, record_key)
 );
-INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin",1798502807680001]]','[["berlin",1798502807680001,{"at":"01a2bf1ef881-0000-berlin","value":"soup"}]]',0,20686664205384,51644251462589,1798502807708,0);
+INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin",1798511191583001]]','[["berlin",1798511191583001,{"at":"01a2bf9ee61f-0000-berlin","value":"soup"}]]',0,20686664205384,206777623244270,1798511191584,0);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_member" (
   replica text primary key,
   is_self integer not null default 0,
@@ -402,10 +555,33 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_conflict" (
   at_ms integer not null,
   retention_ms integer not null default 2592000000
 ) without rowid;
-CREATE TABLE IF NOT EXISTS "holdfast_replica_ack" (change_id text not null, replica text not null, at_ms integer not null, primary key (change_id, replica)) without rowid;
-CREATE TABLE IF NOT EXISTS "holdfast_audit" (id text primary key, at_ms integer not null, actor text not null, action_name text not null, target text not null, state text not null, totals text not null, results text not null, progress text, selection text, sent text);
-CREATE TABLE IF NOT EXISTS "holdfast_history" (slot integer primary key, minute_no integer not null, handled integer not null, failed integer not null, longest_wait integer not null);
-INSERT INTO holdfast_history VALUES(6,29975046,0,0,0);
+CREATE TABLE IF NOT EXISTS "holdfast_replica_ack" (
+  change_id text not null,
+  replica text not null,
+  at_ms integer not null,
+  primary key (change_id, replica)
+) without rowid;
+CREATE TABLE IF NOT EXISTS "holdfast_audit" (
+  id text primary key,
+  at_ms integer not null,
+  actor text not null,
+  action_name text not null,
+  target text not null,
+  state text not null,
+  totals text not null,
+  results text not null,
+  progress text,
+  selection text,
+  sent text
+);
+CREATE TABLE IF NOT EXISTS "holdfast_history" (
+  slot integer primary key,
+  minute_no integer not null,
+  handled integer not null,
+  failed integer not null,
+  longest_wait integer not null
+);
+INSERT INTO holdfast_history VALUES(146,29975186,0,0,0);
 CREATE TABLE IF NOT EXISTS "holdfast_placement" (subject text primary key, value text not null) without rowid;
 CREATE TABLE effect (what text, detail text);
 INSERT INTO effect VALUES('request','');
@@ -421,16 +597,18 @@ INSERT INTO effect VALUES('compensating reserve','');
 INSERT INTO effect VALUES('stuck reserve','');
 INSERT INTO effect VALUES('billing handled','');
 INSERT INTO effect VALUES('completed ship','');
-INSERT INTO effect VALUES('asking cook','["replies","asking~2rakp81gqh","cook"]');
-INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~7m1muwsp0","cook"]');
+INSERT INTO effect VALUES('asking cook','["replies","asking~167laq8cec","cook"]');
+INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~nmigvotyr","cook"]');
 INSERT INTO effect VALUES('crashed reserve','');
-INSERT INTO effect VALUES('given','{"key":"c34167c5-6f61-836d-9c01-5af6077a41a0","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTAyODA3NjgwMDAxXV0","id":"7825488622542424286","token":"1798502807257000"}');
+INSERT INTO effect VALUES('given','{"key":"4dd12869-e3b7-862c-9e2c-68798ea42d97","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTExMTkxNTgzMDAxXV0","id":"7825488622542424286","token":"1798511191455000"}');
 DELETE FROM sqlite_sequence;
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox',8);
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox_later',1);
 CREATE INDEX "holdfast_lease_member" on "holdfast_lease" (name) where name = owner;
-CREATE INDEX "holdfast_idempotency_record_expiry" on "holdfast_idempotency_record" ((recorded_at_ms + retention_ms)) where scope not like 'participant/saga/%';
-CREATE INDEX "holdfast_idempotency_record_barrier" on "holdfast_idempotency_record" (scope, (recorded_at_ms + retention_ms)) where scope like 'participant/saga/%';
+CREATE INDEX "holdfast_idempotency_record_expiry" on "holdfast_idempotency_record" ((recorded_at_ms + retention_ms))
+  where scope not like 'participant/saga/%';
+CREATE INDEX "holdfast_idempotency_record_barrier" on "holdfast_idempotency_record" (scope, (recorded_at_ms + retention_ms))
+  where scope like 'participant/saga/%';
 CREATE INDEX "holdfast_outbox_name" on "holdfast_outbox" (name);
 CREATE INDEX "holdfast_outbox_later_due" on "holdfast_outbox_later" (partition_no, name, due_at_ms, id);
 CREATE INDEX "holdfast_outbox_later_message" on "holdfast_outbox_later" (message_id);
@@ -440,27 +618,36 @@ CREATE INDEX "holdfast_dead_letter_source" on "holdfast_dead_letter" (source, fa
 CREATE INDEX "holdfast_dead_letter_topic" on "holdfast_dead_letter" (topic, failed_at_ms, id);
 CREATE INDEX "holdfast_dead_letter_cause" on "holdfast_dead_letter" (topic, cause, failed_at_ms, id);
 CREATE INDEX "holdfast_dead_letter_key" on "holdfast_dead_letter" (substr(message_key, 1, 200), failed_at_ms, id);
-CREATE INDEX "holdfast_dead_letter_retry" on "holdfast_dead_letter" (source, topic, failed_at_ms) where retry_requested = 1;
-CREATE INDEX "holdfast_dead_letter_in_order" on "holdfast_dead_letter" (source, topic, partition_no) where is_overtaken = 0;
+CREATE INDEX "holdfast_dead_letter_retry" on "holdfast_dead_letter" (source, topic, failed_at_ms)
+  where retry_requested = 1;
+CREATE INDEX "holdfast_dead_letter_in_order" on "holdfast_dead_letter" (source, topic, partition_no)
+  where is_overtaken = 0;
 CREATE INDEX "holdfast_inbox_attempt_started" on "holdfast_inbox_attempt" (started_at_ms);
 CREATE INDEX "holdfast_inbox_parked_key_queue" on "holdfast_inbox_parked" (partition_no, scope, topic, key_queue, sequence);
 CREATE INDEX "holdfast_inbox_parked_request" on "holdfast_inbox_parked" (scope) where request is not null;
 CREATE INDEX "holdfast_queue_topic_swept" on "holdfast_queue_topic" (topic) where first_offset > 0;
 CREATE INDEX "holdfast_queue_message_end" on "holdfast_queue_message" (topic, (appended_at_ms + case when (case when json_valid(headers) then headers ->> '$."holdfast-retention"' end) glob '[0-9]*,[0-9]*'
-    then cast(substr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), instr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), ',') + 1) as integer) end)) where appended_at_ms + case when (case when json_valid(headers) then headers ->> '$."holdfast-retention"' end) glob '[0-9]*,[0-9]*'
+    then cast(substr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), instr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), ',') + 1) as integer) end))
+  where appended_at_ms + case when (case when json_valid(headers) then headers ->> '$."holdfast-retention"' end) glob '[0-9]*,[0-9]*'
     then cast(substr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), instr((case when json_valid(headers) then headers ->> '$."holdfast-retention"' end), ',') + 1) as integer) end is not null;
 CREATE INDEX "holdfast_two_phase_open" on "holdfast_two_phase" (log, begun_at_ms, id) where finished_at_ms is null;
-CREATE INDEX "holdfast_two_phase_finished" on "holdfast_two_phase" (log, decision, begun_at_ms, id) where finished_at_ms is not null;
+CREATE INDEX "holdfast_two_phase_finished" on "holdfast_two_phase" (log, decision, begun_at_ms, id)
+  where finished_at_ms is not null;
 CREATE INDEX "holdfast_two_phase_expiry" on "holdfast_two_phase" ((begun_at_ms + retention_ms)) where decision = 'abort' and finished_at_ms is not null;
 CREATE INDEX "holdfast_lock_held" on "holdfast_lock" (name) where entries <> '[]';
 CREATE INDEX "holdfast_saga_poll" on "holdfast_saga" (name, poll_at_ms) where poll_at_ms is not null and urgency >= 0;
-CREATE INDEX "holdfast_saga_flow_key" on "holdfast_saga" (name, flow_key) where flow_key is not null and held_epoch is not null;
+CREATE INDEX "holdfast_saga_flow_key" on "holdfast_saga" (name, flow_key)
+  where flow_key is not null and held_epoch is not null;
 CREATE INDEX "holdfast_saga_urgency" on "holdfast_saga" (name, urgency, poll_at_ms) where poll_at_ms is not null;
-CREATE INDEX "holdfast_saga_limited" on "holdfast_saga" (name, urgency, flow_key, poll_at_ms) where poll_at_ms is not null and flow_key is not null;
-CREATE UNIQUE INDEX "holdfast_saga_debounce" on "holdfast_saga" (name, debounce_key, (case when begun + is_burst_closed = 0 then 0 end)) where debounce_key is not null and ended_at_ms is null;
-CREATE UNIQUE INDEX "holdfast_saga_unique" on "holdfast_saga" (name, unique_key) where unique_key is not null and ended_at_ms is null;
+CREATE INDEX "holdfast_saga_limited" on "holdfast_saga" (name, urgency, flow_key, poll_at_ms)
+  where poll_at_ms is not null and flow_key is not null;
+CREATE UNIQUE INDEX "holdfast_saga_debounce" on "holdfast_saga" (name, debounce_key, (case when begun + is_burst_closed = 0 then 0 end))
+  where debounce_key is not null and ended_at_ms is null;
+CREATE UNIQUE INDEX "holdfast_saga_unique" on "holdfast_saga" (name, unique_key)
+  where unique_key is not null and ended_at_ms is null;
 CREATE INDEX "holdfast_saga_key" on "holdfast_saga" (saga_key, started_at_ms, id) where saga_key is not null;
-CREATE INDEX "holdfast_saga_deadline" on "holdfast_saga" (name, deadline_at_ms) where deadline_at_ms is not null and poll_at_ms is not null and cancel = 0;
+CREATE INDEX "holdfast_saga_deadline" on "holdfast_saga" (name, deadline_at_ms)
+  where deadline_at_ms is not null and poll_at_ms is not null and cancel = 0;
 CREATE INDEX "holdfast_saga_interrupted" on "holdfast_saga" (name) where interruptions >= 3;
 CREATE INDEX "holdfast_saga_cause" on "holdfast_saga" (name, cause, started_at_ms, id) where cause is not null;
 CREATE INDEX "holdfast_saga_status" on "holdfast_saga" (status, name, started_at_ms, id) where status is not null;
@@ -469,11 +656,12 @@ CREATE INDEX "holdfast_saga_expiry" on "holdfast_saga" ((ended_at_ms + retention
 CREATE INDEX "holdfast_saga_signal_order" on "holdfast_saga_signal" (incarnation, number);
 CREATE INDEX "holdfast_saga_signal_unread" on "holdfast_saga_signal" (unread_in, number) where unread_in is not null;
 CREATE INDEX "holdfast_saga_runner_owner" on "holdfast_saga_runner" (owner);
-CREATE INDEX "holdfast_saga_flow_expiry" on "holdfast_saga_flow" ((window_at_ms + window_ms));
+CREATE INDEX "holdfast_saga_rate_window_expiry" on "holdfast_saga_rate_window" ((window_at_ms + window_ms));
 CREATE INDEX "holdfast_saga_request_order" on "holdfast_saga_request" (name, number);
 CREATE INDEX "holdfast_saga_request_id" on "holdfast_saga_request" ((coalesce(id, request_id)));
 CREATE INDEX "holdfast_replica_record_hash" on "holdfast_replica_record" (key_hash, digest);
-CREATE INDEX "holdfast_replica_record_dead" on "holdfast_replica_record" ((changed_at_ms + retention_ms)) where dead = 1;
+CREATE INDEX "holdfast_replica_record_dead" on "holdfast_replica_record" ((changed_at_ms + retention_ms))
+  where dead = 1;
 CREATE UNIQUE INDEX "holdfast_replica_member_self" on "holdfast_replica_member" (is_self) where is_self = 1;
 CREATE INDEX "holdfast_replica_conflict_at" on "holdfast_replica_conflict" (at_ms, id);
 CREATE INDEX "holdfast_replica_conflict_of" on "holdfast_replica_conflict" (collection, at_ms, id);
