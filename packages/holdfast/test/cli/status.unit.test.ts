@@ -97,7 +97,6 @@ const busy: Status = {
     unheld: 2,
     overdue: 1,
     withoutWorker: [],
-    oldestDueMs: 65_000,
     stepMs: { p50: 4, p95: 20 },
     stuckSagas: [],
   },

@@ -64,15 +64,15 @@ export class DueFloor {
   /** The floor of the current poll and of the work that follows it, on the store's clock. 0 means none. */
   ms = 0
   readonly #store: Store
-  readonly #tables: readonly string[]
+  readonly #table: string
   #nextMs = 0
   #isPolling = false
   #checked: WritersCheck | undefined
   #fullReadAtMs = 0
 
-  constructor(store: Store, ...tables: string[]) {
+  constructor(store: Store, table: string) {
     this.#store = store
-    this.#tables = tables.map((name) => compileSql(store.table(name), store.dialect).text)
+    this.#table = compileSql(store.table(table), store.dialect).text
   }
 
   get isActive(): boolean {
@@ -122,7 +122,7 @@ export class DueFloor {
     const [row] = await store
       .read(
         sql`select ${dialect.nowMs} as now_ms, ${dialect.serverRun} as run, (select string_agg(concat(pid, ':', virtualtransaction), ' ') from pg_locks
-          where relation = any(${this.#tables}::text[]::regclass[]) and mode = 'RowExclusiveLock'
+          where relation = ${this.#table}::text::regclass and mode = 'RowExclusiveLock'
             and database = (select oid from pg_database where datname = current_database())) as writers where ${IS_SNAPSHOT_OLD}`,
       )
       .catch(() => []) // without a floor, the poll is slower but correct

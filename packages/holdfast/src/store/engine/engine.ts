@@ -7,15 +7,15 @@ import type { Deadline } from './deadline.ts'
 import type { OpenListenClient } from './listen-client.ts'
 import type { StatementPromise } from './statement-promise.ts'
 
-/**
- * The interface of a database adapter. It covers only the behavior specific to a database and its driver.
- * `createStore` adds retries, nesting, hooks and timeouts. See `dialect.ts` to add a database.
- */
 /** Identifies a pool of connections, and has its size as `pg.Pool` and postgres.js do. */
 export interface SizedPool {
   readonly options?: { readonly max?: number | undefined }
 }
 
+/**
+ * The interface of a database adapter. It covers only the behavior specific to a database and its driver.
+ * `createStore` adds retries, nesting, hooks and timeouts. See `dialect.ts` to add a database.
+ */
 export interface Engine {
   /** The pool from which the engine takes its connections, if it has one. Other engines may share it. */
   readonly pool?: SizedPool | undefined

@@ -26,7 +26,7 @@ export type ReadPart = <T>(work: (reader: BoundedReader) => Promise<T>, part: st
 
 export interface Context extends ResolvedAdmin {
   readonly store: Store
-  /** Runs `work` in a read-only transaction with a time limit. Returns null if the tables are not installed. */
+  /** Runs `work` in a read-only transaction with a time limit. Returns null if the database was never migrated. */
   read<T>(work: (reader: BoundedReader) => Promise<T>): Promise<T | null>
 }
 

@@ -39,7 +39,6 @@ describe.each(inThisRun(stores))('readInFlight on $name', ({ open }) => {
       unheld: 0,
       overdue: 0,
       withoutWorker: [],
-      oldestDueMs: 0,
       stepMs: undefined,
       stuckSagas: [],
     })
@@ -76,7 +75,6 @@ describe.each(inThisRun(stores))('readInFlight on $name', ({ open }) => {
     const late = await readInFlight(store)
     expect(late).toMatchObject({ inFlight: 3, overdue: 1 })
     expect(late.oldestAgeMs).toBeGreaterThanOrEqual(120_000)
-    expect(late.oldestDueMs).toBeGreaterThanOrEqual(120_000)
     expect(await levels(store)).toEqual(['warning sagas-stuck', 'warning sagas-overdue'])
 
     await full.stop({ drainTimeoutMs: 0 })
