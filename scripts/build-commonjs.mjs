@@ -6,9 +6,27 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { build } from 'esbuild'
-import { filesUnder, root } from './tool.mjs'
+import { root } from './tool.mjs'
 
 const DIST = 'packages/holdfast/dist'
+
+const { exports } = JSON.parse(readFileSync(join(root, DIST, '../package.json'), 'utf8'))
+
+// Lists the entry points that `require` can load, and their chunks. The command line needs no copy.
+const { metafile } = await build({
+  absWorkingDir: root,
+  entryPoints: Object.values(exports).flatMap((entry) =>
+    entry.require ? join(root, DIST, '..', entry.default) : [],
+  ),
+  outdir: 'unwritten',
+  write: false,
+  metafile: true,
+  bundle: true,
+  splitting: true,
+  packages: 'external',
+  format: 'esm',
+  platform: 'node',
+})
 
 const keepImports = {
   name: 'keep imports',
@@ -21,7 +39,7 @@ const keepImports = {
 
 await build({
   absWorkingDir: root,
-  entryPoints: filesUnder(DIST, '.js').filter((path) => !path.startsWith(`${DIST}/cli/`)),
+  entryPoints: Object.keys(metafile.inputs),
   outbase: DIST,
   outdir: DIST,
   outExtension: { '.js': '.cjs' },
@@ -35,7 +53,6 @@ await build({
 })
 
 // Both formats share their declarations, so that the types of one fit the functions of the other.
-const { exports } = JSON.parse(readFileSync(join(root, DIST, '../package.json'), 'utf8'))
 for (const { types, default: built } of Object.values(exports)) {
   if (types?.require !== undefined)
     writeFileSync(join(root, DIST, '..', types.require), `export * from './${basename(built)}'\n`)

@@ -1,19 +1,23 @@
-/** Writes the SQL of Holdfast's tables, and its rules for errors, for the Python package, from the built definitions. */
+/** Writes the SQL of Holdfast's tables, and its rules for errors, for the Python package. */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { pathToFileURL } from 'node:url'
+import { migrations } from '../packages/holdfast/src/admin/tables/index.ts'
+import {
+  LOSSES_MAX,
+  STORE_FAILURES,
+  TOO_SLOW_STATES,
+} from '../packages/holdfast/src/primitives/callback/blame.ts'
+import { createStore } from '../packages/holdfast/src/store/create-store.ts'
+import { finalSql, preludeSql, versionSql } from '../packages/holdfast/src/store/migrations/migration-sql.ts'
+import { PostgresEngine } from '../packages/holdfast/src/store/postgres/postgres-engine.ts'
+import {
+  SQL_STATES,
+  translatePostgresError,
+} from '../packages/holdfast/src/store/postgres/postgres-errors.ts'
+import { SqliteEngine } from '../packages/holdfast/src/store/sqlite/sqlite-engine.ts'
+import { HAS_CITUS, placementProblemSql } from '../packages/holdfast/src/store/transaction/citus-placement.ts'
+import { OUTAGES_BEFORE_HANDLER } from '../packages/holdfast/src/workflows/participant/outage.ts'
 import { root } from './tool.mjs'
-
-const built = (path) => import(pathToFileURL(join(root, 'packages/holdfast/dist', path)).href)
-const { migrations } = await built('admin/tables/index.js')
-const { finalSql, preludeSql, versionSql } = await built('store/migrations/migration-sql.js')
-const { HAS_CITUS, placementProblemSql } = await built('store/transaction/citus-placement.js')
-const { createStore } = await built('store/create-store.js')
-const { PostgresEngine } = await built('store/postgres/postgres-engine.js')
-const { SqliteEngine } = await built('store/sqlite/sqlite-engine.js')
-const { SQL_STATES, translatePostgresError } = await built('store/postgres/postgres-errors.js')
-const { LOSSES_MAX, STORE_FAILURES, TOO_SLOW_STATES } = await built('primitives/callback/blame.js')
-const { OUTAGES_BEFORE_HANDLER } = await built('workflows/participant/outage.js')
 
 /** `versions` has a list of statements for each schema version. Python replaces the schema's name. */
 function describe(store) {

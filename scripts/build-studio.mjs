@@ -1,4 +1,4 @@
-/** Bundles the browser app of the studio into one module of the package's build. */
+/** Bundles the browser app of the studio. build-bundle.mjs embeds the result in the package. */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { build } from 'esbuild'
@@ -22,7 +22,4 @@ const { outputFiles } = await build({
   footer: { js: `/* Includes Preact.\n${licenseOf('preact')}\nIncludes uPlot.\n${licenseOf('uplot')}*/` },
 })
 const texts = ['.js', '.css'].map((end) => outputFiles.find(({ path }) => path.endsWith(end)).text)
-writeFileSync(
-  join(root, 'packages/holdfast/dist/admin/studio/bundle.js'),
-  `export const readBundle = () => ${JSON.stringify(texts)}\n`,
-)
+writeFileSync(join(root, 'dist/studio.json'), JSON.stringify(texts))

@@ -27,6 +27,8 @@ const inputs = [
   ...filesUnder('examples', '.ts').filter((path) => !path.startsWith('examples/apps/')),
   'examples/tsconfig.json',
   'package-lock.json',
+  'packages/holdfast/package.json',
+  'scripts/build-bundle.mjs',
   'scripts/build-commonjs.mjs',
   'scripts/build-python-tables.mjs',
   'scripts/build-studio.mjs',
@@ -43,8 +45,9 @@ for (const path of outputs) rmSync(path, { recursive: true, force: true })
 for (const folder of PACKAGES) runOrExit('tsc', ['-p', `${folder}/tsconfig.build.json`])
 runOrExit('tsc', ['-p', 'examples/tsconfig.json'])
 await import('./build-studio.mjs')
-await import('./build-python-tables.mjs')
+await import('./build-bundle.mjs')
 await import('./build-commonjs.mjs')
+runOrExit(process.execPath, ['--import', 'tsx', 'scripts/build-python-tables.mjs'])
 copyFileSync(join(root, IDL), join(root, 'packages/holdfast/dist/holdfast.thrift'))
 for (const folder of ADAPTERS)
   cpSync(join(root, 'packages/devtools/src', folder), join(root, 'packages/devtools/dist', folder), {

@@ -27,9 +27,10 @@ try {
   // The production package is loaded first, while the tools and their dependencies are still missing.
   for (const manifest of manifests) {
     checkVersions(manifest)
+    checkCopiesOfExports(manifest)
     checkTarball(manifest)
     install(manifest)
-    load(entriesOf(manifest))
+    load(entriesOf(manifest).map(({ entry }) => entry))
   }
 } finally {
   rmSync(sandbox, { recursive: true, force: true })
@@ -64,16 +65,39 @@ function checkTarball({ folder, name, version }) {
   }
 }
 
-/** Returns the entry points, and checks that tsconfig.json maps each one to its source file. */
-function entriesOf({ folder, name, exports }) {
-  return Object.entries(exports).flatMap(([subpath, { default: built }]) => {
-    if (built === undefined) return []
-    const entry = name + subpath.slice(1)
-    const source = built.replace('./dist/', `./${folder}/src/`).replace(/\.js$/, '.ts')
-    if (paths[entry]?.[0] !== source)
-      problems.push(`${entry}: paths in tsconfig.json must point to ${source}`)
-    return [entry]
-  })
+function entriesOf({ name, exports }) {
+  return Object.entries(exports).flatMap(([subpath, { default: built }]) =>
+    built === undefined ? [] : { entry: name + subpath.slice(1), subpath, stem: built.replace(/\.js$/, '') },
+  )
+}
+
+/** `paths` in tsconfig.json and `typesVersions` repeat `exports`, and must have exactly its entry points. */
+function checkCopiesOfExports(manifest) {
+  const { folder, name, typesVersions } = manifest
+  const entries = entriesOf(manifest)
+  compare(
+    'paths in tsconfig.json',
+    new Map(Object.entries(paths).filter(([entry]) => entry.split('/')[0] === name)),
+    new Map(entries.map(({ entry, stem }) => [entry, `${stem.replace('./dist/', `./${folder}/src/`)}.ts`])),
+  )
+  compare(
+    `typesVersions in ${folder}/package.json`,
+    new Map(Object.entries(typesVersions['*'])),
+    new Map(
+      entries
+        .filter(({ subpath }) => subpath !== '.')
+        .map(({ subpath, stem }) => [subpath.slice(2), `${stem}.d.ts`]),
+    ),
+  )
+}
+
+function compare(place, actual, expected) {
+  for (const [key, path] of expected) {
+    if (actual.get(key)?.join() !== path) problems.push(`${place} needs "${key}": ["${path}"]`)
+  }
+  for (const key of actual.keys()) {
+    if (!expected.has(key)) problems.push(`${place} has "${key}", which is not in exports`)
+  }
 }
 
 function install({ folder, name, dependencies }) {

@@ -1,7 +1,15 @@
 /** Generates the page of all commands from the definitions behind `--help`. */
-import { toolCommands } from '../packages/devtools/dist/cli/index.js'
-import { commandSections } from '../packages/holdfast/dist/cli/commands.js'
-import { STORE_OPTIONS } from '../packages/holdfast/dist/cli/open-store.js'
+
+import { join } from 'node:path'
+import { register } from 'tsx/esm/api'
+import { root } from '../scripts/tool.mjs'
+
+// The package does not export its commands, so they are loaded from the sources.
+const sources = register({ namespace: 'commands', tsconfig: join(root, 'tsconfig.json') })
+const load = (path) => sources.import(`../packages/${path}`, import.meta.url)
+const { toolCommands } = await load('devtools/src/cli/index.ts')
+const { commandSections } = await load('holdfast/src/cli/commands.ts')
+const { STORE_OPTIONS } = await load('holdfast/src/cli/open-store.ts')
 
 const escaped = (text) => text.replace(/[<|*_]|\{\{/g, (sign) => `&#${sign.charCodeAt(0)};${sign.slice(1)}`)
 

@@ -33,16 +33,18 @@ export function usersFrames(error: unknown): UsersFrame[] {
 
 let ownFolders: readonly string[] | undefined
 
+/** The path of this module, as a source file or as a part of the built package. */
+const OWN_PATH =
+  /^(.*[\\/])(?:src[\\/]core[\\/]diagnostics[\\/]users-frames|dist[\\/]holdfast-chunks[\\/][\w-]+)\.\w+$/
+
 /**
- * The code of both packages. They are outside node_modules if an application links to a checkout. In a bundle,
- * this module has no URL, or that of the application's file.
+ * The code of both packages. They are outside node_modules if an application links to a checkout. Source maps
+ * lead from `dist` to `src`. In an application's bundle, this module has no URL, or that of the application's file.
  */
 function findOwnFolders(): string[] {
-  const [, code] =
-    /^(.*)core[\\/]diagnostics[\\/]users-frames\.\w+$/.exec(pathOf(import.meta.url ?? '') ?? '') ?? []
-  return code === undefined
-    ? []
-    : [code, join(code, '../../devtools/src/'), join(code, '../../devtools/dist/')]
+  const [, own] = OWN_PATH.exec(pathOf(import.meta.url ?? '') ?? '') ?? []
+  if (own === undefined) return []
+  return ['src/', 'dist/', '../devtools/src/', '../devtools/dist/'].map((folder) => join(own, folder))
 }
 
 /** Returns whether an absolute path belongs neither to Holdfast nor to another dependency. */

@@ -1,0 +1,81 @@
+/**
+ * Bundles the production package: one file for each entry point, and chunks with the code that they share.
+ * docs/design/0059-bundle.md has the reasons.
+ */
+import { readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { join, posix } from 'node:path'
+import { build } from 'esbuild'
+import { filesUnder, root } from './tool.mjs'
+
+const PACKAGE = 'packages/holdfast'
+/** users-frames.ts recognizes Holdfast's code by the name of this folder. */
+const CHUNKS = 'holdfast-chunks'
+
+const read = (path) => readFileSync(join(root, path), 'utf8')
+const { exports, bin } = JSON.parse(read(`${PACKAGE}/package.json`))
+const nameOf = (built) => posix.relative('dist', built).replace(/\.js$/, '')
+const exported = Object.values(exports).flatMap(({ default: built }) => (built ? nameOf(built) : []))
+
+/** Replaces the module that reads the browser app with one that contains it. */
+const embedStudio = {
+  name: 'embed the studio',
+  setup(builder) {
+    // An empty source map keeps a second copy of the app out of the package.
+    const map = btoa('{"version":3,"sources":[""],"mappings":"A"}')
+    builder.onLoad({ filter: /admin[\\/]studio[\\/]bundle\.ts$/ }, () => ({
+      contents: `export const readBundle = () => ${read('dist/studio.json')}
+        //# sourceMappingURL=data:application/json;base64,${map}`,
+    }))
+  },
+}
+
+await build({
+  absWorkingDir: join(root, PACKAGE),
+  entryPoints: [
+    ...[...exported, nameOf(bin.holdfast)].map((name) => ({ in: `src/${name}.ts`, out: name })),
+    // Node loads these hooks by their path. register.ts, which is in a chunk, looks for them next to itself.
+    { in: 'src/cli/loader/decorators/hooks.ts', out: `${CHUNKS}/hooks` },
+  ],
+  outdir: 'dist',
+  chunkNames: `${CHUNKS}/[name]-[hash]`,
+  tsconfig: 'tsconfig.build.json',
+  bundle: true,
+  splitting: true,
+  packages: 'external',
+  format: 'esm',
+  platform: 'node',
+  target: 'node20.19',
+  sourcemap: true,
+  plugins: [embedStudio],
+})
+removeBareImports()
+deleteUnusedDeclarations()
+
+/**
+ * esbuild also imports the chunks from which a file uses nothing, in case they have side effects. They have none.
+ * Node would resolve each of these imports, and an application's bundler would warn about them.
+ */
+function removeBareImports() {
+  const files = filesUnder(`${PACKAGE}/dist`, '.js')
+  // The lines stay, so that the source maps still fit.
+  const texts = files.map((file) => read(file).replace(/^import "\..*";$/gm, ''))
+  for (const [i, file] of files.entries()) {
+    const name = posix.basename(file)
+    const isUsed = !name.startsWith('chunk-') || texts.some((text) => text.includes(`/${name}"`))
+    if (isUsed) writeFileSync(join(root, file), texts[i])
+    else for (const path of [file, `${file}.map`]) rmSync(join(root, path))
+  }
+}
+
+/** The compiler declares every module. Users need only the declarations that an entry point leads to. */
+function deleteUnusedDeclarations() {
+  const declarations = filesUnder(`${PACKAGE}/dist`, '.d.ts')
+  const used = new Set(exported.map((name) => `${PACKAGE}/dist/${name}.d.ts`))
+  for (const file of used) {
+    for (const [, path] of read(file).matchAll(/['"](\.\.?\/[^'"]+)\.[jt]s['"]/g)) {
+      const imported = posix.join(file, '..', `${path}.d.ts`)
+      if (declarations.includes(imported)) used.add(imported)
+    }
+  }
+  for (const file of declarations) if (!used.has(file)) rmSync(join(root, file))
+}
