@@ -1,3 +1,4 @@
+import { randomInt } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { defaultExclude, defineConfig, type TestProjectInlineConfiguration } from 'vitest/config'
@@ -14,6 +15,12 @@ const alias = Object.entries(paths).map(([entry, [source]]) => ({
   find: new RegExp(`^${entry}$`),
   replacement: pathOf(source),
 }))
+
+// The seed is drawn here, so that all test files of a run share it.
+if (process.env.HOLDFAST_TEST_SEED === 'random') {
+  process.env.HOLDFAST_TEST_SEED = String(randomInt(1e9))
+  console.log(`Repeat the random cases of this run with HOLDFAST_TEST_SEED=${process.env.HOLDFAST_TEST_SEED}`)
+}
 
 // These limits only stop tests that hang. They are generous, so that tests also pass on a busy machine.
 const shared = {

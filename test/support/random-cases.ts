@@ -7,4 +7,6 @@ if (!(factor >= 1)) throw new Error('HOLDFAST_TEST_CASES must be a number of at 
 
 export const casesOf = (count: number): number => Math.round(count * factor)
 
-export const SEED = Number(process.env.HOLDFAST_TEST_SEED ?? 1)
+/** vitest.config.ts has already replaced the value `random` by a number. */
+export const SEED = Number(process.env.HOLDFAST_TEST_SEED || 1)
+if (!Number.isSafeInteger(SEED)) throw new Error('HOLDFAST_TEST_SEED must be a whole number or "random"')

@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest'
+import { SEED } from '#support/random-cases'
 import { freshStore, inThisRun, storeKinds } from '#support/stores'
 import { seededRandom } from '../../../src/api/testing/index.ts'
 import type { LockEngine, LockRequest } from '../../../src/concurrency/lock/engine.ts'
@@ -73,7 +74,7 @@ describe.each(inThisRun(storeKinds))('a lock on %s', (kind) => {
 
   const seeds = kind === 'sqlite' ? 60 : 25
   it(`matches the reference model in ${seeds} random sequences of operations`, async () => {
-    for (let seed = 1; seed <= seeds; seed++) await sequence(seed)
+    for (let seed = SEED; seed < SEED + seeds; seed++) await sequence(seed)
   })
 
   async function sequence(seed: number): Promise<void> {

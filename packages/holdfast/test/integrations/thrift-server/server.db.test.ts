@@ -1,5 +1,5 @@
-import fc from 'fast-check'
 import { expect, it } from 'vitest'
+import { fc } from '#support/fast-check'
 import { casesOf } from '#support/random-cases'
 import { freshStore } from '#support/stores'
 import { until } from '#support/wait'

@@ -1,5 +1,5 @@
-import fc from 'fast-check'
 import { expect, it } from 'vitest'
+import { fc } from '#support/fast-check'
 import { brokerRecordOf, contentOf } from '../../../src/messaging/broker/record.ts'
 import { parseExactJson, withExponents } from '../../../src/messaging/exact-json.ts'
 import { toStorableMessage } from '../../../src/messaging/inbox/received-message.ts'

@@ -5,6 +5,7 @@ import { describe, expect, it } from 'vitest'
 import { tempFolder } from '#support/files'
 import { freshDatabase } from '#support/postgres'
 import { type Exit, startFixture } from '#support/process'
+import { SEED } from '#support/random-cases'
 import { openSqlite } from '#support/sqlite'
 import {
   type Database,
@@ -155,9 +156,7 @@ function failpointsOn({ kind, route }: Place): string[] {
  * Kills the pipeline once at each failpoint. After each kill, audits the databases and restarts the pipeline.
  */
 export function describeCrashes(kind: Kind): void {
-  const seed = Number(process.env.HOLDFAST_TEST_SEED ?? Date.now() % 100_000)
-
-  describe(`crashes of a pipeline on ${kind} (HOLDFAST_TEST_SEED=${seed})`, () => {
+  describe(`crashes of a pipeline on ${kind} (HOLDFAST_TEST_SEED=${SEED})`, () => {
     it.each(['queue', 'broker'] as const)(
       'loses nothing and applies nothing twice through a %s, wherever the process is killed',
       async (route) => {
@@ -171,7 +170,7 @@ export function describeCrashes(kind: Kind): void {
         // A run without crashes must reach every failpoint. Otherwise some failpoints would not be tested.
         expect([...hits.keys()].sort()).toEqual(expect.arrayContaining(failpointsOn(place)))
 
-        const random = seededRandom(seed)
+        const random = seededRandom(SEED)
         for (const name of failpointsOn(place).sort(() => random() - 0.5)) {
           if (name === AFTER_CRASH) await killPipeline(databases, { run: ++run, failpoint: IN_HANDLER })
           const failpoint = `${name}=kill@${1 + Math.floor(random() * Math.min(100, hits.get(name) as number))}`

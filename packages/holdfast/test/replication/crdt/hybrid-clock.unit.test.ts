@@ -1,5 +1,5 @@
-import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
+import { fc } from '#support/fast-check'
 import { manualClock } from '#support/manual-clock'
 import { nextStamp } from '../../../src/replication/crdt/hybrid-clock.ts'
 import {

@@ -1,5 +1,5 @@
-import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
+import { fc } from '#support/fast-check'
 import { casesOf, SEED } from '#support/random-cases'
 import {
   compareVectors,
@@ -159,7 +159,7 @@ describe('the merge law checker finds', () => {
     ],
   ]
   it.each(wrong)('%s', (_, given, law) => {
-    expect(() => assertMergeLaws(fc, given, { seed: SEED, numRuns: 300 })).toThrow(law)
+    expect(() => assertMergeLaws(fc, given, { seed: 1, numRuns: 300 })).toThrow(law)
   })
 
   it('a broken law in a list of states, without fast-check', () => {

@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest'
+import { SEED } from '#support/random-cases'
 import type { StoreKind } from '#support/stores'
 import { runCampaign } from './campaign.ts'
 import { runMembershipCampaign } from './membership-campaign.ts'
 import { MEMBERS, openSite, type Site } from './world.ts'
 
 const operations = Number(process.env.HOLDFAST_REPLICA_OPERATIONS ?? 3_000)
-const seed = Number(process.env.HOLDFAST_REPLICA_SEED ?? Math.floor(Math.random() * 2 ** 31))
 
 async function withSites<T>(
   kinds: readonly StoreKind[],
@@ -18,10 +18,10 @@ async function withSites<T>(
   return await work([berlin, oslo, paris])
 }
 
-describe(`three replicas with network partitions and delayed, duplicated and reordered messages (HOLDFAST_REPLICA_SEED=${seed})`, () => {
+describe(`three replicas with network partitions and delayed, duplicated and reordered messages (HOLDFAST_TEST_SEED=${SEED})`, () => {
   it(`agree with the model after ${operations} operations`, { timeout: 600_000 }, async () => {
     const report = await withSites(['sqlite', 'sqlite', 'sqlite'], (sites) =>
-      runCampaign(sites, { seed, operations }),
+      runCampaign(sites, { seed: SEED, operations }),
     )
     expect(report.findings).toEqual([])
     expect(report.writes).toBeGreaterThan(operations / 2)
@@ -30,14 +30,14 @@ describe(`three replicas with network partitions and delayed, duplicated and reo
 
   it('converge through pulls if messages are lost, on a mix of SQLite and PostgreSQL', async () => {
     const report = await withSites(['sqlite', 'postgres', 'postgres'], (sites) =>
-      runCampaign(sites, { seed, operations: 600, lose: 0.2 }),
+      runCampaign(sites, { seed: SEED, operations: 600, lose: 0.2 }),
     )
     expect(report.findings).toEqual([])
   })
 })
 
-it(`members that pull, confirm, prune, join and get lost agree with the model (HOLDFAST_REPLICA_SEED=${seed})`, async () => {
-  const report = await runMembershipCampaign({ seed, operations: Math.ceil(operations / 3) })
+it(`members that pull, confirm, prune, join and get lost agree with the model (HOLDFAST_TEST_SEED=${SEED})`, async () => {
+  const report = await runMembershipCampaign({ seed: SEED, operations: Math.ceil(operations / 3) })
   expect(report.findings).toEqual([])
   for (const [name, count] of Object.entries(report.counts)) expect(count, name).toBeGreaterThan(0)
 })

@@ -2,6 +2,7 @@ import { mergeable, observedRemoveMap, observedRemoveSet, pnCounter } from 'hold
 import { expect, it } from 'vitest'
 import { z } from 'zod'
 import { type GoBack, keepState } from '#support/go-back'
+import { SEED } from '#support/random-cases'
 import { seededRandom } from '../../../src/api/testing/index.ts'
 import { openMember } from './http-member.ts'
 
@@ -76,11 +77,10 @@ it.each([
   },
 )
 
-const seed = Number(process.env.HOLDFAST_REPLICA_SEED ?? Math.floor(Math.random() * 2 ** 31))
 const operations = Number(process.env.HOLDFAST_REPLICA_OPERATIONS ?? 3_000) / 10
 
-it(`members with different schemas keep their writes through random restores (HOLDFAST_REPLICA_SEED=${seed})`, async () => {
-  const random = seededRandom(seed)
+it(`members with different schemas keep their writes through random restores (HOLDFAST_TEST_SEED=${SEED})`, async () => {
+  const random = seededRandom(SEED)
   const pick = <T>(from: readonly T[]): T => from[Math.floor(random() * from.length)] as T
   const [office, kiosk, shop] = [await open('office'), await open('kiosk'), await open('shop')]
   const all = [office, kiosk, shop]

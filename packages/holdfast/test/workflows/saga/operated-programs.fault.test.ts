@@ -9,6 +9,7 @@ import { type ActionRequest, type Admin, createAdmin } from 'holdfast/admin'
 import { createTwoPhase } from 'holdfast/two-phase'
 import { expect, it } from 'vitest'
 import { freshHoldfast } from '#support/fresh-holdfast'
+import { SEED } from '#support/random-cases'
 import { storeKinds } from '#support/stores'
 import { seededRandom } from '../../../src/api/testing/index.ts'
 import {
@@ -21,7 +22,6 @@ import {
 } from './operated-program.ts'
 
 const PROGRAMS = Number(process.env.HOLDFAST_SAGA_PROGRAMS ?? 60)
-const SEED = Number(process.env.HOLDFAST_SAGA_SEED ?? 1)
 const PROGRAMS_PER_ROUND = 250
 const TOGETHER = 20
 const ACTIONS_PER_SAGA = 3

@@ -1,9 +1,10 @@
 /**
  * Runs random programs of signals, timers, branches and native promises. Each program runs in four copies,
  * whose workers are up at different times. All copies must return what the times of the events imply.
- * `HOLDFAST_SAGA_PROGRAMS` sets the number of programs, and `HOLDFAST_SAGA_SEED` the first seed.
+ * `HOLDFAST_SAGA_PROGRAMS` sets the number of programs, and `HOLDFAST_TEST_SEED` the first seed.
  */
 import { expect, it } from 'vitest'
+import { SEED } from '#support/random-cases'
 import { storeKinds } from '#support/stores'
 import { advance } from '../../../src/api/entries/testing.ts'
 import { seededRandom } from '../../../src/api/testing/index.ts'
@@ -11,7 +12,6 @@ import type { SagaContext } from '../../../src/index.ts'
 import { freshShop } from '../../api/messages/shop.ts'
 
 const PROGRAMS = Number(process.env.HOLDFAST_SAGA_PROGRAMS ?? 25)
-const SEED = Number(process.env.HOLDFAST_SAGA_SEED ?? Math.floor(Math.random() * 1e9))
 const HOURS = 12
 const HOUR_MS = 3_600_000
 

@@ -1,12 +1,13 @@
 /**
  * Runs random saga programs with kills, pauses, outages, joining runners and duplicate signals, then audits the
- * participants' tables. `HOLDFAST_SAGA_PROGRAMS` sets the number of programs (default 20), and `HOLDFAST_SAGA_SEED` sets the first
+ * participants' tables. `HOLDFAST_SAGA_PROGRAMS` sets the number of programs (default 20), and `HOLDFAST_TEST_SEED` sets the first
  * seed. Each failure reports the seed of its program.
  */
 
 import { describe, expect, it } from 'vitest'
 import { startFixture } from '#support/process'
 import { isStopped } from '#support/process-killer'
+import { SEED } from '#support/random-cases'
 import { until } from '#support/wait'
 import { readUnsettled } from '../../../src/admin/api/queries/sagas-in-flight.ts'
 import { seededRandom } from '../../../src/api/testing/index.ts'
@@ -21,7 +22,6 @@ import { readTrace, recordTrace } from './trace.ts'
 
 const PROCESS = new URL('./runner-process.ts', import.meta.url)
 const PROGRAMS = Number(process.env.HOLDFAST_SAGA_PROGRAMS ?? 20)
-const SEED = Number(process.env.HOLDFAST_SAGA_SEED ?? Math.floor(Math.random() * 1e9))
 const PROGRAMS_PER_ROUND = 125
 
 /** The failpoints at which a process is killed, or paused until its leases expire. */

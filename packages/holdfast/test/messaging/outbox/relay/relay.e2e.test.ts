@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
-import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
+import { fc } from '#support/fast-check'
 import { createOutbox, type TestOutbox, type TestRelayOptions } from '#support/message-engines'
 import { openStoreAt } from '#support/store-at'
 import { storeKinds } from '#support/stores'

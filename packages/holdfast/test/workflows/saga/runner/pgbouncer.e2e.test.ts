@@ -3,6 +3,7 @@
 import pg from 'pg'
 import { expect, it } from 'vitest'
 import { pgbouncerServer } from '#support/pgbouncer'
+import { SEED } from '#support/random-cases'
 import { describeWith } from '#support/servers'
 import { postgres } from '#support/store-engines'
 import { until } from '#support/wait'
@@ -16,7 +17,6 @@ import { recordTrace } from '../trace.ts'
 
 const [, onPostgres] = stores as [unknown, (typeof stores)[number]]
 const PROGRAMS = 60
-const SEED = Math.floor(Math.random() * 1e9)
 
 describeWith(await pgbouncerServer(), 'sagas behind PgBouncer in transaction mode', (proxy) => {
   it(`two runners apply each effect once or compensate it, in ${PROGRAMS} programs from seed ${SEED}`, async () => {

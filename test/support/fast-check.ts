@@ -1,0 +1,7 @@
+/** fast-check with the seed of this run. By itself, it would draw a new seed for each test. */
+import fc from 'fast-check'
+import { SEED } from './random-cases.ts'
+
+fc.configureGlobal({ seed: SEED })
+
+export { fc }
