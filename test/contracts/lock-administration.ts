@@ -7,6 +7,8 @@ export interface AdministeredLocks {
   readonly b: Locks
   readonly lockName: string
   readonly options: { readonly ttlMs: number; readonly waitTimeoutMs: number }
+  /** For a holder that must notice a loss, which it does at its next renewal. */
+  readonly shortLived: { readonly ttlMs: number }
   /** Resolves when the lock has `count` waiters. */
   waiting(count: number): Promise<void>
   until(what: string, condition: () => Promise<boolean>): Promise<void>
@@ -50,8 +52,8 @@ export function describeLockAdministration({ it, expect }: TestKit, opened: () =
   })
 
   it('forceRelease aborts the holder and grants the lock to the next waiter', async () => {
-    const { a, b, lockName, options, waiting, until } = opened()
-    const lock = await a.acquire(lockName, options)
+    const { a, b, lockName, options, shortLived, waiting, until } = opened()
+    const lock = await a.acquire(lockName, shortLived)
     const next = b.acquire(lockName, options)
     await waiting(1)
     expect((await b.forceRelease(lockName))?.holders[0]?.holder).toBe(lock.holder)

@@ -19,6 +19,8 @@ export interface LockSetup {
 export interface LockContractOptions {
   /** A short `ttlMs` that the lock engine accepts without rounding it. */
   readonly ttlMs: number
+  /** The `ttlMs` of the tests that do not wait for a renewal or an expiry. Default `ttlMs`. */
+  readonly longTtlMs?: number
   /** A `ttlMs` that the lock engine refuses because it is too short. */
   readonly tooShortMs: number
   /** How many times each of eight contenders acquires the lock. */
@@ -36,7 +38,13 @@ export function describeLockContract(
   setUp: () => Promise<LockSetup>,
   options: LockContractOptions,
 ): void {
-  const { ttlMs, tooShortMs, rounds, endsUnrenewed = true } = options
+  const {
+    ttlMs: shortTtlMs,
+    longTtlMs: ttlMs = shortTtlMs,
+    tooShortMs,
+    rounds,
+    endsUnrenewed = true,
+  } = options
   const { it, expect } = kit
   kit.describe(`lock contract: ${name}`, () => {
     let setup: LockSetup
@@ -57,6 +65,7 @@ export function describeLockContract(
     const waiting = (count: number): Promise<void> =>
       until(`${count} waiters`, async () => (await a.show(lockName))?.waiters.length === count)
     const options = { ttlMs, waitTimeoutMs: WAIT_MS }
+    const shortLived = { ...options, ttlMs: shortTtlMs }
 
     it('grants an exclusive lock to one holder at a time, with increasing tokens', async () => {
       const first = await a.acquire(lockName, options)
@@ -75,7 +84,7 @@ export function describeLockContract(
     })
 
     it('tells a holder that its entry was deleted, even if another has taken its place', async () => {
-      const former = await a.acquire(lockName, options)
+      const former = await a.acquire(lockName, shortLived)
       await setup.deleteEntries(lockName)
       await using next = await b.acquire(lockName, options)
       await until('the signal of the former holder', async () => former.signal.aborted)
@@ -199,8 +208,8 @@ export function describeLockContract(
     })
 
     it('a held lock is renewed beyond its time to live', async () => {
-      const lock = await a.acquire(lockName, options)
-      const end = performance.now() + ttlMs * 1.5
+      const lock = await a.acquire(lockName, shortLived)
+      const end = performance.now() + shortTtlMs * 1.5
       await until('one and a half leases', async () => {
         expect(await b.tryAcquire(lockName, { ttlMs })).toBeUndefined()
         return performance.now() > end
@@ -212,7 +221,7 @@ export function describeLockContract(
 
     if (endsUnrenewed) {
       it('grants an expired lock to the next waiter, and refuses a late renewal', async () => {
-        const request = requestOf(lockName, ttlMs)
+        const request = requestOf(lockName, shortTtlMs)
         const answer = await a.engine.enqueue(request, { wait: true })
         if (answer.kind !== 'held') throw new Error(answer.kind)
         const next = await b.acquire(lockName, options)
@@ -241,7 +250,7 @@ export function describeLockContract(
       expect(await a.show(lockName)).toBeUndefined()
     })
 
-    describeLockAdministration(kit, () => ({ a, b, lockName, options, waiting, until }))
+    describeLockAdministration(kit, () => ({ a, b, lockName, options, shortLived, waiting, until }))
 
     it('accepts special characters in lock names', async () => {
       const names = ['a\'b"c\\d', 'a/b', 'a', 'a/', '../x', '%2F', 'ключ 🔒', '{x}', '*', 'a\nb', ' ']

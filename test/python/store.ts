@@ -1,5 +1,6 @@
 import pg from 'pg'
-import type { StoreAt } from '#support/store-at'
+import { freshDatabase } from '#support/postgres'
+import { openStoreAt, type StoreAt } from '#support/store-at'
 import { freshStore, type StoreKind } from '#support/stores'
 
 /**
@@ -7,12 +8,18 @@ import { freshStore, type StoreKind } from '#support/stores'
  * The search path lets the tests' own SQL use the same names on both databases.
  */
 export async function freshStoreForPython(kind: StoreKind): Promise<StoreAt> {
-  const opened = await freshStore(kind)
-  if (kind === 'sqlite') return opened
-  const client = new pg.Client({ connectionString: opened.at })
+  if (kind === 'sqlite') return freshStore(kind)
+  const { url, drop } = await freshDatabase('migrated')
+  const client = new pg.Client({ connectionString: url })
   await client.connect()
-  await client.query(`alter schema public rename to holdfast;
-    alter database ${new URL(opened.at).pathname.slice(1)} set search_path = holdfast`)
+  await client.query(`alter database ${new URL(url).pathname.slice(1)} set search_path = holdfast`)
   await client.end()
-  return opened
+  const opened = openStoreAt(url, { schema: 'holdfast' })
+  return {
+    ...opened,
+    async [Symbol.asyncDispose]() {
+      await opened[Symbol.asyncDispose]()
+      await drop()
+    },
+  }
 }

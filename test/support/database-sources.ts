@@ -52,8 +52,8 @@ export async function templateOf(
   contents: Contents,
 ): Promise<string> {
   if (contents === 'empty') return 'template0'
-  const schema = contents === 'migrated' ? DEFAULT_SCHEMA : undefined
-  const name = prefix + (schema ?? 'public')
+  const schema = contents === 'migrated' ? DEFAULT_SCHEMA : 'public'
+  const name = prefix + schema
   if (ready.has(name)) return name
   await connected(url, async (server) => {
     await server.query('select pg_advisory_lock(hashtext($1))', [name])

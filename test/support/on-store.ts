@@ -1,4 +1,4 @@
-/** Lets tests that hold a bare store call the public functions of locks, ids, replicas and two-phase commit. */
+/** Lets tests that hold a store call the public functions of locks, ids, replicas and two-phase commit. */
 
 import type { Holdfast } from '../../packages/holdfast/src/api/holdfast.ts'
 import { INTERNALS, WORK, type WorkDefinition } from '../../packages/holdfast/src/api/internals.ts'
@@ -22,10 +22,18 @@ import type {
   RecoveryOptions,
 } from '../../packages/holdfast/src/workflows/two-phase/options.ts'
 import type { TwoPhase } from '../../packages/holdfast/src/workflows/two-phase/two-phase.ts'
+import { instanceOf } from './store-at.ts'
 
-/** Returns the first argument for functions such as `createReplica`. It does not have the methods of `hf`. */
-export function hfOn(store: Store | undefined, log: Logger = consoleLog): Holdfast<Transaction> {
-  return { [INTERNALS]: { store, log: toLog(log), closers: new Set(), requireBackground() {} } } as never
+/**
+ * Returns the `hf` to which the store belongs. For a bare store or another `log`, returns a substitute that
+ * functions such as `createReplica` accept, but that does not have the methods of `hf`.
+ */
+export function hfOn(store: Store | undefined, log?: Logger): Holdfast<Transaction> {
+  const hf = store && instanceOf(store)
+  if (hf !== undefined && log === undefined) return hf as never
+  return {
+    [INTERNALS]: { store, log: toLog(log ?? consoleLog), closers: new Set(), requireBackground() {} },
+  } as never
 }
 
 /** The arguments that follow `hf` and `tx`. */

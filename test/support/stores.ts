@@ -1,10 +1,9 @@
-import type pg from 'pg'
 import { migrations } from '../../packages/holdfast/src/admin/tables/index.ts'
 import { migrate } from '../../packages/holdfast/src/store/migrations/migration-runner.ts'
 import type { Contents } from './database-sources.ts'
 import { tempFolder } from './files.ts'
 import { freshDatabase } from './postgres.ts'
-import { openStoreAt, type StoreAt } from './store-at.ts'
+import { openStoreAt, type PostgresSettings, type StoreAt } from './store-at.ts'
 
 export const storeKinds = ['sqlite', 'postgres'] as const
 export type StoreKind = (typeof storeKinds)[number]
@@ -12,7 +11,7 @@ export type StoreKind = (typeof storeKinds)[number]
 /** Creates a database and opens a store on it. Disposing of the result drops the database. */
 export async function freshStore(
   kind: StoreKind,
-  { isMigrated = true, pool = {} }: { isMigrated?: boolean; pool?: pg.PoolConfig } = {},
+  { isMigrated = true, pool = {} }: { isMigrated?: boolean; pool?: PostgresSettings } = {},
 ): Promise<StoreAt> {
   const { at, drop, contents } = await freshPlace(kind, isMigrated ? 'all tables' : 'empty')
   const opened = openStoreAt(at, pool)

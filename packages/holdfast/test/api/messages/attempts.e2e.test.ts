@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import pg from 'pg'
 import { describe, expect, it, onTestFinished } from 'vitest'
+import { endLeases } from '#support/leases'
 import { storeKinds } from '#support/stores'
 import { until } from '#support/wait'
 import { advance } from '../../../src/api/testing/advance.ts'
@@ -103,7 +104,7 @@ it('does not count a failure after another process has taken the message over', 
   await place(shop, 'a')
   await former.start()
   await begun.promise
-  await query(shop, `update holdfast.holdfast_lease set until_ms = 0 where scope like 'inbox/%'`)
+  await endLeases(shop.hf, { scope: 'inbox/' })
   const stopped = former.stop()
   await next.hf.worker([next.orders.consumer('c', { placed: (tx) => record(tx, 'next') })]).drain()
   resumed.resolve()

@@ -111,7 +111,7 @@ describe.each(inThisRun(stores))('on $name', ({ open }) => {
 
   it('ends a term if the lock is released by force or the work throws', async () => {
     const locks = locksOn(store)
-    await using a = campaign(locks, 'e', untilAborted, { ttlMs: 300, campaignDelayMs: 1 })
+    await using a = campaign(locks, 'e', untilAborted, { ttlMs: 3_000, campaignDelayMs: 1 })
     const first = await until(() => a.term)
     await locks.forceRelease('election/e')
     await until(() => first.signal.aborted)
@@ -125,7 +125,7 @@ describe.each(inThisRun(stores))('on $name', ({ open }) => {
         runs += 1
         throw new Error('work failed')
       },
-      { ttlMs: 300, campaignDelayMs: 1 },
+      { ttlMs: 3_000, campaignDelayMs: 1 },
     )
     await until(() => runs >= 2)
     await b.stop()

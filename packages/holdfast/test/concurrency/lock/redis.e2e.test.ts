@@ -2,6 +2,7 @@ import { randomUUID } from 'node:crypto'
 import { redisLocks } from 'holdfast/redis'
 import { Redis } from 'ioredis'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
+import { LONG_TTL_MS } from '#support/leases'
 import { locksOn } from '#support/on-store'
 import { describeWith, redisServer } from '#support/servers'
 import { until } from '#support/wait'
@@ -33,7 +34,7 @@ describeWith(await redisServer(), 'Redis', (url) => {
           },
         }
       },
-      { ttlMs: 1_000, tooShortMs: 49, rounds: 25 },
+      { ttlMs: 1_000, longTtlMs: LONG_TTL_MS, tooShortMs: 49, rounds: 25 },
     )
   }
 
@@ -72,9 +73,9 @@ describeWith(await redisServer(), 'Redis', (url) => {
   it('issues higher tokens after Redis has lost all data, and the former holder notices the loss', async () => {
     const [client, at] = [connect(), prefix()]
     const locks = locksOn(redisLocks(client, { prefix: at }))
-    const lock = await locks.acquire('a', { ttlMs: 300 })
+    const lock = await locks.acquire('a', { ttlMs: 3_000 })
     await client.del(`${at}lock:a`, `${at}token`)
-    const next = await locks.acquire('a', { ttlMs: 300 })
+    const next = await locks.acquire('a')
     expect(next.token > lock.token).toBe(true)
     await expect.poll(() => lock.signal.aborted).toBe(true)
     await next.release()
@@ -87,11 +88,11 @@ describeWith(await redisServer(), 'Redis', (url) => {
     const [locks, others] = ['b', 'a% b'].map((owner) =>
       locksOn(redisLocks(client, { prefix: at }), { owner }),
     ) as [Locks, Locks]
-    const lock = await locks.acquire('a', { ttlMs: 600 })
+    const lock = await locks.acquire('a', { ttlMs: 6_000 })
     const key = `${at}lock:a`
     expect(await client.type(key)).toBe('string')
     const left = await client.pttl(key)
-    expect(left > 0 && left <= 600).toBe(true)
+    expect(left > 0 && left <= 6_000).toBe(true)
     expect(await others.tryAcquire('a')).toBeUndefined()
     expect(await client.type(key)).toBe('string')
     const born = performance.now()
@@ -101,7 +102,7 @@ describeWith(await redisServer(), 'Redis', (url) => {
     expect(alone).toMatchObject({ holder: lock.holder, token: lock.token })
     expect(alone?.ageMs).toBeGreaterThanOrEqual(Math.floor(agedMs) - 2)
 
-    const next = others.acquire('a', { ttlMs: 600 })
+    const next = others.acquire('a')
     await until(async () => (await client.type(key)) === 'list', { what: 'the queue' })
     const queued = await others.show('a')
     expect(queued?.holders).toMatchObject([{ holder: lock.holder, token: lock.token }])
@@ -115,7 +116,7 @@ describeWith(await redisServer(), 'Redis', (url) => {
   it('returns the same grant if the only holder repeats its request', async () => {
     const [client, at] = [connect(), prefix()]
     const engine = redisLocks(client, { prefix: at })
-    const request = { name: 'a', holder: 'x', mode: 'exclusive', limit: 1, ttlMs: 500 } as const
+    const request = { name: 'a', holder: 'x', mode: 'exclusive', limit: 1, ttlMs: LONG_TTL_MS } as const
     const first = await engine.enqueue(request, { wait: false })
     expect(first.kind).toBe('held')
     expect(await engine.enqueue(request, { wait: false })).toMatchObject({

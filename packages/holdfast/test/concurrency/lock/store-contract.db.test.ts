@@ -4,9 +4,11 @@ import { sql } from 'holdfast'
 import pg from 'pg'
 import { afterAll, afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { tempFolder } from '#support/files'
+import { LONG_TTL_MS } from '#support/leases'
 import { freshPool } from '#support/postgres'
 import { openSqlite } from '#support/sqlite'
-import { postgres, sqlite } from '#support/store-engines'
+import { storeOnPool } from '#support/store-at'
+import { sqlite } from '#support/store-engines'
 import { describeLockContract } from '../../../../../test/contracts/lock.ts'
 import { migrations } from '../../../src/admin/tables/index.ts'
 import { storeLocks } from '../../../src/concurrency/lock/store/store-engine.ts'
@@ -14,7 +16,7 @@ import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import type { Store } from '../../../src/store/store.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
-const options = { ttlMs: 1_000, tooShortMs: 49, rounds: 8 }
+const options = { ttlMs: 1_000, longTtlMs: LONG_TTL_MS, tooShortMs: 49, rounds: 8 }
 
 interface TwoStores {
   readonly stores: readonly [Store, Store]
@@ -46,7 +48,7 @@ async function openPostgresStores(): Promise<TwoStores> {
   const database = await freshPool()
   const other = new pg.Pool({ connectionString: database.url })
   other.on('error', () => {})
-  const stores = [postgres(database.pool), postgres(other)] as const
+  const stores = [storeOnPool(database.pool), storeOnPool(other)] as const
   await migrate(stores[0], migrations)
   closing.push(
     () => other.end(),

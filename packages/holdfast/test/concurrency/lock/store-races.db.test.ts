@@ -6,7 +6,7 @@ import { randomUUID } from 'node:crypto'
 import pg from 'pg'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import type { StoreAt } from '#support/store-at'
-import { postgres } from '#support/store-engines'
+import { storeOnPool } from '#support/store-at'
 import { freshStore } from '#support/stores'
 import { until } from '#support/wait'
 import type { LockEngine, LockRequest } from '../../../src/concurrency/lock/engine.ts'
@@ -34,7 +34,7 @@ afterAll(async () => {
 })
 beforeEach(async () => {
   a = storeLocks(store)
-  b = storeLocks(postgres(other))
+  b = storeLocks(storeOnPool(other))
   tokens.clear()
   name = await lockAhead(store)
 })

@@ -14,10 +14,9 @@ let opened: Record<StoreKind, StoreAt>
 beforeAll(async () => {
   opened = {
     postgres: await freshStore('postgres', {
-      isMigrated: false,
       pool: { options: '-c TimeZone=America/New_York' },
     }),
-    sqlite: await freshStore('sqlite', { isMigrated: false }),
+    sqlite: await freshStore('sqlite'),
   }
   await opened.postgres.store.execute(
     'create domain seconds as timestamptz(0); create domain changed as seconds; create domain counter as integer',

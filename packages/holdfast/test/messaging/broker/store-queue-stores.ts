@@ -1,7 +1,8 @@
 /** Opens and migrates the queue's store, given its URL. */
+
+import { holdfast } from 'holdfast'
 import pg from 'pg'
-import { openSqlite } from '#support/sqlite'
-import { postgres, sqlite } from '#support/store-engines'
+import { storeOf, storeOnPool } from '#support/store-at'
 import { migrations } from '../../../src/admin/tables/index.ts'
 import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import type { Store } from '../../../src/store/store.ts'
@@ -13,12 +14,12 @@ export interface OpenStore {
 
 export function openStore(url: string): OpenStore {
   if (url.startsWith('sqlite:')) {
-    const store = sqlite({ open: () => openSqlite(url.slice('sqlite:'.length)) as never })
+    const store = storeOf(holdfast(url))
     return { store, close: () => store.close() }
   }
   const pool = new pg.Pool({ connectionString: url, max: 10 })
   pool.on('error', () => {})
-  return { store: postgres(pool), close: () => pool.end() }
+  return { store: storeOnPool(pool), close: () => pool.end() }
 }
 
 export async function migrateQueue(url: string): Promise<void> {

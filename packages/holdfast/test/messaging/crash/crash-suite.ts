@@ -1,12 +1,15 @@
+import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { failpointNames, seededRandom } from 'holdfast/internal/testing'
 import pg from 'pg'
 import { describe, expect, it } from 'vitest'
 import { tempFolder } from '#support/files'
+import { endLeases } from '#support/leases'
 import { freshDatabase } from '#support/postgres'
 import { type Exit, startFixture } from '#support/process'
 import { SEED } from '#support/random-cases'
 import { openSqlite } from '#support/sqlite'
+import { openStoreAt } from '#support/store-at'
 import {
   type Database,
   databasesOf,
@@ -76,17 +79,17 @@ async function openDatabases(kind: Kind, route: Route): Promise<Databases> {
 
 /** Runs the pipeline until `failpoint` kills it. Then expires all leases, so that the next run need not wait. */
 async function killPipeline(
-  { place, query }: Databases,
+  { place }: Databases,
   given: Omit<PipelineArguments, keyof Place> & { failpoint: string },
 ): Promise<void> {
   const { exit, report, stderr } = await runPipeline({ ...place, ...given })
   const problem = `${given.failpoint} was not reached in run ${given.run}\n${JSON.stringify(report)}\n${stderr}`
   expect(exit, problem).toEqual({ code: null, signal: 'SIGKILL' })
-  for (const name of databasesOf(place.route))
-    await query(
-      name,
-      `update ${tableIn(place, name, 'lease')} set until_ms = 1, heartbeat = null returning name`,
-    )
+  for (const name of databasesOf(place.route)) {
+    const at = place.kind === 'postgres' ? place.at : join(place.at, `${name}.db`)
+    await using opened = openStoreAt(at, { schema: name })
+    await endLeases(opened.store)
+  }
 }
 
 async function runPipeline(

@@ -3,6 +3,7 @@
  * the queue is empty.
  */
 
+import { LONG_TTL_MS } from '#support/leases'
 import { startConsumer, storeQueue } from '#support/message-engines'
 import { openStoreAt } from '#support/store-at'
 import { until } from '#support/wait'
@@ -16,7 +17,7 @@ startConsumer(store, {
   broker: queue,
   topic: 'paid',
   group: 'ledger',
-  ttlMs: 1_000,
+  ttlMs: LONG_TTL_MS,
   retry: { maxAttempts: 3 },
   handler: async (tx, { id }) => {
     started.add(id)

@@ -3,6 +3,7 @@ import pg from 'pg'
 import { pino } from 'pino'
 import { describe, expect, it } from 'vitest'
 import { tempFolder } from '#support/files'
+import { LONG_TTL_MS } from '#support/leases'
 import { startConsumer } from '#support/message-engines'
 import { freshPool } from '#support/postgres'
 import { openSqlite } from '#support/sqlite'
@@ -74,8 +75,8 @@ describe('a consumer that starts before its database', () => {
         err: expect.objectContaining({ message: expect.stringContaining('holdfast migrate') }),
       }),
     ])
-    await store.execute(createApplied)
     await migrate(store, migrations)
+    await store.execute(createApplied)
     await send(broker, 'm1')
     await consumer.ready
     await until(async () => (await applied(store)).length === 1, { what: 'the message to be handled' })
@@ -131,7 +132,7 @@ describe('a running consumer', () => {
     const database = new URL(at).pathname.slice(1)
     await using broker = memoryBroker({ partitions: 2 })
     const { log, problems } = memoryLog()
-    await using consumer = consume(store, broker, { log, ttlMs: 1_000, retry: { maxDelayMs: 500 } })
+    await using consumer = consume(store, broker, { log, ttlMs: LONG_TTL_MS, retry: { maxDelayMs: 500 } })
     await consumer.ready
     const admin = new pg.Client({ connectionString: at })
     await admin.connect()
@@ -203,7 +204,7 @@ describe('a running consumer', () => {
     await using opened = await freshStore('sqlite')
     await using broker = memoryBroker({ partitions: 1 })
     const { log, problems } = memoryLog()
-    const consumer = consume(opened.store, broker, { log, ttlMs: 300 })
+    const consumer = consume(opened.store, broker, { log, ttlMs: LONG_TTL_MS })
     await consumer.ready
     await opened.store.close()
     await until(() => consumer.health().state === 'failed')

@@ -3,6 +3,7 @@
  * handlers fail.
  */
 
+import { LONG_TTL_MS } from '#support/leases'
 import { startConsumer, storeQueue } from '#support/message-engines'
 import { openStoreAt } from '#support/store-at'
 import { armFailpointsFromEnv } from '../../../src/api/testing/index.ts'
@@ -19,7 +20,7 @@ startConsumer(store, {
   topic: 'paid',
   group: 'ledger',
   prefetch: 10,
-  ttlMs: 1_000,
+  ttlMs: LONG_TTL_MS,
   retry: { initialDelayMs: pauseMs, maxDelayMs: pauseMs },
   log: silentLog,
   async handler(tx, { id, key }) {

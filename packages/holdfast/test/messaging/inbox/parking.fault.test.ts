@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest'
+import { endLeases } from '#support/leases'
 import { storeQueue } from '#support/message-engines'
 import { startFixture } from '#support/process'
 import { until } from '#support/wait'
@@ -24,11 +25,13 @@ describe.each(stores)('parked messages on $name', ({ open }) => {
     const broken = startFixture(FILE, { args: [at, 'broken'] })
     await until(async () => (await count('inbox_parked')) === 60)
     await broken.kill()
+    await endLeases(store)
     await publishAll(queue, all.slice(60))
     for (const place of ['inbox.handle.worked', 'inbox.consume.committed']) {
       const { exited } = startFixture(FILE, { args: [at], env: { HOLDFAST_FAILPOINTS: `${place}=kill@10` } })
       expect((await exited).signal).toBe('SIGKILL')
       expect(await count('inbox_parked')).toBeGreaterThan(0)
+      await endLeases(store)
     }
 
     const last = startFixture(FILE, { args: [at] })

@@ -1,5 +1,6 @@
 /** A consumer that suspends itself with SIGSTOP at a given failpoint. It prints its log as lines of JSON. */
 
+import { LONG_TTL_MS } from '#support/leases'
 import { startConsumer, storeQueue } from '#support/message-engines'
 import { openSqlite } from '#support/sqlite'
 import { openStoreAt } from '#support/store-at'
@@ -31,7 +32,7 @@ const consumer = startConsumer(store, {
   topic: 'paid',
   group: 'ledger',
   owner: name,
-  ttlMs: 1_000,
+  ttlMs: LONG_TTL_MS,
   log,
   // The handler ignores its abort signal on purpose.
   handler: (tx, message) =>

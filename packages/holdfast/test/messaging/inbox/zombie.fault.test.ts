@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest'
+import { endLeases } from '#support/leases'
 import { storeQueue } from '#support/message-engines'
 import { startFixture } from '#support/process'
 import { isStopped } from '#support/process-killer'
@@ -43,6 +44,7 @@ describe('a consumer that is suspended during a message until its lease expires'
     await until(() => isStopped(zombie.pid), { intervalMs: 50, what: 'the zombie to stop' })
     expect(await applied(store)).toEqual([])
 
+    await endLeases(store)
     const successor = startFixture<Line>(FILE, { args: [JSON.stringify({ kind, at, name: 'successor' })] })
     await until(async () => (await applied(store)).length > 0, {
       what: 'the successor to handle it',
@@ -86,6 +88,7 @@ describe('a message that kills its process', () => {
         expect(signal).toBe('SIGKILL')
         crashes += 1
         expect(crashes).toBeLessThan(10)
+        await endLeases(store)
       }
       // The first two crashes could have had another cause. Three counted attempts follow (maxAttempts = 3).
       expect(crashes).toBe(5)

@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto'
 import pg from 'pg'
 import { describe, expect, it } from 'vitest'
 import { createOutbox } from '#support/message-engines'
-import { postgres } from '#support/store-engines'
+import { storeOnPool } from '#support/store-at'
 import { inThisRun, storeKinds } from '#support/stores'
 import { until } from '#support/wait'
 import { directBroker } from '../../../src/messaging/broker/direct/direct-broker.ts'
@@ -166,17 +166,18 @@ it('inserts all messages of a transaction with one statement before COMMIT', asy
       return query(...args)
     }) as never
   })
-  const store = postgres(pool)
+  const store = storeOnPool(pool)
   const outbox = createOutbox(store)
   await store.transaction(async (tx) => {
     for (let n = 0; n < 100; n++) await outbox.publish(tx, { topic: 'a', payload: n })
     await tx.query('select 1')
   })
   await pool.end()
-  // BEGIN and COMMIT travel with these statements. The check for a proxy runs once per pool.
+  // BEGIN and COMMIT travel with these statements. The checks of the schema and for a proxy run only once.
   expect(texts.filter((text) => !text.includes('pg_notify'))).toEqual([
-    'select 1',
     'select pg_backend_pid() as pid',
+    expect.stringContaining('holdfast_schema'),
+    'select 1',
     expect.stringMatching(/^insert /),
   ])
   expect(await countRows(opened.store, 'outbox')).toBe(100)

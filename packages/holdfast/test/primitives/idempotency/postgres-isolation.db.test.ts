@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { type FreshPool, freshPool } from '#support/postgres'
-import { postgres } from '#support/store-engines'
+import { storeOnPool } from '#support/store-at'
 import { until } from '#support/wait'
 import { renewLeases } from '../../../../../test/contracts/base/keepers.ts'
 import { migrations } from '../../../src/admin/tables/index.ts'
@@ -18,7 +18,7 @@ describe('idempotency records under a lease on PostgreSQL', () => {
   let store: Store
   beforeEach(async () => {
     database = await freshPool({}, 'all tables')
-    store = postgres(database.pool)
+    store = storeOnPool(database.pool)
     await migrate(store, migrations)
   })
   afterEach(() => database.drop())

@@ -1,5 +1,6 @@
 /** Acquires a lease and calls one step, directly or over HTTP. Suspends itself with SIGSTOP at `stopAt`. */
 
+import { LONG_TTL_MS } from '#support/leases'
 import { openStoreAt } from '#support/store-at'
 import { until } from '#support/wait'
 import { failpoints } from '../../../src/api/testing/index.ts'
@@ -22,7 +23,7 @@ const print = (line: object): void => void process.stdout.write(`${JSON.stringif
 const opened = openStoreAt(at, { idle_in_transaction_session_timeout: 700 })
 const { store } = opened
 const lease = await until(() =>
-  acquireLease(store, { scope: 'sagas', name: 'order-1', owner: name, ttlMs: 1_000 }),
+  acquireLease(store, { scope: 'sagas', name: 'order-1', owner: name, ttlMs: LONG_TTL_MS }),
 )
 print({ epoch: Number(lease.epoch) })
 if (stopAt !== undefined) failpoints.arm(stopAt, 'stop', { times: 1 })

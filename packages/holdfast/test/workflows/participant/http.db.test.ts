@@ -5,7 +5,8 @@ import { z } from 'zod'
 import { tempFolder } from '#support/files'
 import { type FreshPool, freshPool } from '#support/postgres'
 import { openSqlite } from '#support/sqlite'
-import { postgres, sqlite } from '#support/store-engines'
+import { storeOnPool } from '#support/store-at'
+import { sqlite } from '#support/store-engines'
 import { conformanceChecks } from '../../../../../test/contracts/participant/checks.ts'
 import { ConformanceClient } from '../../../../../test/contracts/participant/client.ts'
 import { describeParticipantContract } from '../../../../../test/contracts/participant.ts'
@@ -19,14 +20,14 @@ import { listen, type Service } from './listen.ts'
 let database: FreshPool
 beforeAll(async () => {
   database = await freshPool({ max: 10 })
-  await prepareAccounts(postgres(database.pool))
+  await prepareAccounts(storeOnPool(database.pool))
 })
 afterAll(() => database.drop())
 
 for (const framework of frameworks) {
   let service: Service
   beforeAll(async () => {
-    service = await serveAccounts(framework, postgres(database.pool))
+    service = await serveAccounts(framework, storeOnPool(database.pool))
   })
   afterAll(() => service[Symbol.asyncDispose]())
   describeParticipantContract({ describe, it }, `${framework} on PostgreSQL`, () => service.url)
@@ -42,7 +43,7 @@ describe('the participant contract', () => {
   })
 
   it('reports a participant that accepts a step after its compensation', async () => {
-    const store = postgres(database.pool)
+    const store = storeOnPool(database.pool)
     const participant = createParticipant(store, 'forgetful')
     // Simulate the bug by recording each compensation under a different saga.
     const forgetful = {
@@ -70,7 +71,7 @@ describe('the participant contract', () => {
 
 describe('callStep', () => {
   it('returns the result, and maps each error response to its code', async () => {
-    const store = postgres(database.pool)
+    const store = storeOnPool(database.pool)
     await using service = await serveAccounts('fastify', store)
     const url = `${service.url}/step`
     const base = { saga: 'call/1 ü', step: 'charge', epoch: 2n, input: { account: 'c1', amount: 7 } } as const
@@ -105,7 +106,7 @@ describe('callStep', () => {
   })
 
   it('throws if the result does not match the schema', async () => {
-    await using service = await serveAccounts('hono', postgres(database.pool))
+    await using service = await serveAccounts('hono', storeOnPool(database.pool))
     const call = {
       saga: 'call/2',
       step: 's',

@@ -1,5 +1,6 @@
 import { createServer } from 'node:http'
 import { describe, expect, it } from 'vitest'
+import { endLeases } from '#support/leases'
 import { startFixture } from '#support/process'
 import { isStopped } from '#support/process-killer'
 import { until } from '#support/wait'
@@ -37,6 +38,7 @@ describe('a saga runner that is suspended until another runner has taken over', 
       const { store, at } = opened
       const zombie = start({ at, name: 'zombie', step: 'charge', stopAt })
       await stopped(zombie.pid)
+      await endLeases(store)
       const successor = start({ at, name: 'successor', step })
       const { kind } = await successor.line((line) => line.kind !== undefined)
       expect(kind).toBe('done')
@@ -63,6 +65,7 @@ describe('a saga runner that is suspended until another runner has taken over', 
       await using service = await listen(createServer((q, a) => void serve(q, a)))
       const zombie = start({ at, url: service.url, name: 'zombie', step: 'charge', stopAt: 'send' })
       await stopped(zombie.pid)
+      await endLeases(store)
       const successor = start({ at, url: service.url, name: 'successor', step })
       expect(await successor.line((line) => line.kind !== undefined)).toMatchObject({
         kind: 'done',

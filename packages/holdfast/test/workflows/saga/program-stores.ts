@@ -1,10 +1,10 @@
 /** Opens the stores of random programs. Used by both the tests and their child processes. */
 
-import { twoPhaseOn } from '#support/on-store'
-import { openStoreAt } from '#support/store-at'
+import { holdfast } from 'holdfast'
+import { createTwoPhase } from 'holdfast/two-phase'
 import type { ProgramStores } from './program.ts'
 
-/** Each address is an SQLite file path or a PostgreSQL URL. */
+/** Each address is an argument for `holdfast`. */
 export interface ProgramAddresses {
   readonly own: string
   readonly other: string
@@ -18,17 +18,19 @@ export const isPostgres = (at: string): boolean => at.startsWith('postgres')
  */
 export function openPrograms(at: ProgramAddresses): ProgramStores & { close(): Promise<void> } {
   const canPrepare = isPostgres(at.other)
-  const open = (place: string) =>
-    openStoreAt(place, { max: 8, idle_in_transaction_session_timeout: 2_000 }, canPrepare ? 'full' : 'normal')
-  const [ownAt, otherAt] = [open(at.own), open(at.other)]
-  const [own, other] = [ownAt.store, otherAt.store]
+  const open = (address: string) =>
+    isPostgres(address)
+      ? holdfast(`${address}?idle_in_transaction_session_timeout=2000`, { maxConnections: 8 })
+      : holdfast(address, { synchronous: canPrepare ? 'full' : 'normal' })
+  const [own, other] = [open(at.own), open(at.other)]
+  const recovery = { intervalMs: 200, inDoubtTimeoutMs: 2_000 }
   return {
     own,
     other,
-    twoPhase: canPrepare ? twoPhaseOn(own, { participants: { own, other } }) : undefined,
+    twoPhase: canPrepare ? createTwoPhase(own, { own, other }, { recovery }) : undefined,
     async close() {
-      await ownAt[Symbol.asyncDispose]()
-      await otherAt[Symbol.asyncDispose]()
+      await own.close()
+      await other.close()
     },
   }
 }

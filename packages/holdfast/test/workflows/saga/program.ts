@@ -4,16 +4,17 @@
  * the saga's own result.
  */
 
-import { seededRandom } from '../../../src/api/testing/index.ts'
-import { HoldfastError } from '../../../src/core/errors/errors.ts'
-import { sql } from '../../../src/store/sql/sql.ts'
-import type { OwnTransaction, Store } from '../../../src/store/store.ts'
-import type { AttemptContext } from '../../../src/workflows/saga/attempts/single-attempt.ts'
-import type { ForwardContext, SagaContext } from '../../../src/workflows/saga/definition.ts'
-import type { TwoPhase } from '../../../src/workflows/two-phase/two-phase.ts'
-import type { Saga } from './engine.ts'
-import { saga } from './engine.ts'
-import { coordinator, database } from './parts.ts'
+import {
+  type AttemptContext,
+  type ForwardContext,
+  type Holdfast,
+  HoldfastError,
+  type OwnTransaction,
+  type SagaContext,
+  sql,
+} from 'holdfast'
+import { seededRandom } from 'holdfast/internal/testing'
+import type { TwoPhaseCoordinator } from 'holdfast/two-phase'
 import { traceAttempt, traceTransaction } from './trace.ts'
 
 export interface Step {
@@ -57,11 +58,14 @@ export interface Program {
   readonly throws: boolean
 }
 
+type Database = Holdfast<OwnTransaction>
+type Coordinator = TwoPhaseCoordinator<Record<'own' | 'other', Database>>
+
 /** The stores that programs use. `twoPhase` is undefined if `other` cannot prepare transactions. */
 export interface ProgramStores {
-  readonly own: Store
-  readonly other: Store
-  readonly twoPhase: TwoPhase | undefined
+  readonly own: Database
+  readonly other: Database
+  readonly twoPhase: Coordinator | undefined
 }
 
 /** Generates a program. If `twoPhase` is true, the program may have steps that span both stores. */
@@ -144,6 +148,15 @@ export function signalsOf(program: Program): string[] {
   return program.nodes.flatMap((node) => (node.kind === 'receive' ? [node.name] : []))
 }
 
+/** Creates the tables in which programs record their effects. */
+export async function createProgramTables(hf: Database): Promise<void> {
+  await hf.transaction(async (tx) => {
+    await tx.execute('create table effects (saga text not null, what text not null)')
+    await tx.execute('create table calls (call_key text primary key)')
+    await tx.execute('create table tally (saga text primary key, n integer not null)')
+  })
+}
+
 export function note(tx: OwnTransaction, id: string, what: string) {
   return tx.execute(sql`insert into effects (saga, what) values (${id}, ${what})`)
 }
@@ -188,8 +201,8 @@ async function noteInBoth([own, other]: readonly OwnTransaction[], id: string, w
 }
 
 /** Defines the child saga of programs. Its effects are recorded under the parent's id. */
-export function toChild(stores: ProgramStores): Saga<{ id: string; step: Step }, string> {
-  return saga<{ id: string; step: Step }, string>(
+export function toChild(stores: ProgramStores) {
+  return stores.own.saga<{ id: string; step: Step }, string>(
     'child',
     async (s, { id, step: { name, fails, compensates } }) => {
       await s.transaction(
@@ -199,7 +212,7 @@ export function toChild(stores: ProgramStores): Saga<{ id: string; step: Step },
           await note(tx, id, `do ${name}`)
         },
         {
-          on: database(stores.other),
+          on: stores.other,
           retry: quick,
           ...(compensates && { compensate: (tx: OwnTransaction) => note(tx, id, `compensate ${name}`) }),
           compensateRetry: quick,
@@ -211,8 +224,8 @@ export function toChild(stores: ProgramStores): Saga<{ id: string; step: Step },
 }
 
 /** Defines the saga that runs a random program. `version` 2 simulates changed code after a deploy. */
-export function toSaga(stores: ProgramStores, version = 1): Saga<number, string> {
-  return saga<number, string>('program', async (s, seed) => {
+export function toSaga(stores: ProgramStores, version = 1) {
+  return stores.own.saga<number, string>('program', async (s, seed) => {
     const program = makeProgram(seed, { twoPhase: stores.twoPhase !== undefined })
     let at: SagaContext = s
     for (const node of program.nodes) {
@@ -322,16 +335,16 @@ async function runNode(
       if (node.kind === 'both') {
         await s.twoPhase(
           name,
-          coordinator(stores.twoPhase as TwoPhase, stores.own, stores.other),
+          stores.twoPhase as Coordinator,
           async (txs, { attempt }) => {
             misbehave(attempt)
-            await noteInBoth([txs.a, txs.b], id, `do ${name}`)
+            await noteInBoth([txs.own, txs.other], id, `do ${name}`)
           },
           {
             retry: quick,
             ...(compensates && {
-              compensate: (txs: Record<'a' | 'b', OwnTransaction>) =>
-                noteInBoth([txs.a, txs.b], id, `compensate ${name}`),
+              compensate: (txs: Record<'own' | 'other', OwnTransaction>) =>
+                noteInBoth([txs.own, txs.other], id, `compensate ${name}`),
             }),
             compensateRetry: quick,
           },
@@ -347,7 +360,7 @@ async function runNode(
           if (fails === 'lost') throw new Error('the reply is lost')
         },
         {
-          on: database(node.kind === 'own' ? stores.own : stores.other),
+          on: node.kind === 'own' ? stores.own : stores.other,
           retry: fails === 'lost' ? { ...quick, maxAttempts: 2 } : quick,
           ...(compensates && { compensate: (tx: OwnTransaction) => note(tx, id, `compensate ${name}`) }),
           compensateRetry: quick,

@@ -5,9 +5,13 @@
  */
 
 import { describe, expect, it } from 'vitest'
+import { freshHoldfast } from '#support/fresh-holdfast'
+import { keepState } from '#support/go-back'
+import { endLeases } from '#support/leases'
 import { startFixture } from '#support/process'
 import { isStopped } from '#support/process-killer'
 import { SEED } from '#support/random-cases'
+import { storeOf } from '#support/store-at'
 import { until } from '#support/wait'
 import { readUnsettled } from '../../../src/admin/api/queries/sagas-in-flight.ts'
 import { seededRandom } from '../../../src/api/testing/index.ts'
@@ -15,9 +19,18 @@ import { sql } from '../../../src/store/sql/sql.ts'
 import { sagaOperations } from './admin/operations.ts'
 import { auditProgram, withoutCompensation } from './audit.ts'
 import { checkTrace } from './model/trace.ts'
-import { idOf, makeProgram, type Program, type ProgramStores, signalsOf, stepsOf, toSaga } from './program.ts'
+import {
+  createProgramTables,
+  idOf,
+  makeProgram,
+  type Program,
+  type ProgramStores,
+  signalsOf,
+  stepsOf,
+  toSaga,
+} from './program.ts'
 import { isPostgres, openPrograms, type ProgramAddresses } from './program-stores.ts'
-import { keepStateAt, stores } from './stores.ts'
+import type { RunnerSettings } from './runner-process.ts'
 import { readTrace, recordTrace } from './trace.ts'
 
 const PROCESS = new URL('./runner-process.ts', import.meta.url)
@@ -52,16 +65,15 @@ const TWO_PHASE_FAILPOINTS = [
   'two-phase.committing',
 ]
 
-const [onSqlite, onPostgres] = stores as [(typeof stores)[number], (typeof stores)[number]]
 /** `own` holds the journal, and `other` is a participant. Two-phase steps need `other` to be PostgreSQL. */
 const worlds = [
-  { name: 'sqlite', own: onSqlite, other: onSqlite },
-  { name: 'postgres', own: onPostgres, other: onPostgres },
-  { name: 'sqlite, with participants on postgres', own: onSqlite, other: onPostgres },
-]
+  { name: 'sqlite', own: 'sqlite', other: 'sqlite' },
+  { name: 'postgres', own: 'postgres', other: 'postgres' },
+  { name: 'sqlite, with participants on postgres', own: 'sqlite', other: 'postgres' },
+] as const
 
 describe.each(worlds)('random programs on $name', ({ own, other }) => {
-  const twoPhase = other === onPostgres
+  const twoPhase = other === 'postgres'
 
   it.for([
     { faults: 'kills, pauses and a deploy', count: PROGRAMS, runRound: runWithKills },
@@ -77,14 +89,11 @@ describe.each(worlds)('random programs on $name', ({ own, other }) => {
         const programs = Array.from({ length: Math.min(PROGRAMS_PER_ROUND, count - done) }, (_, i) =>
           makeProgram(SEED + done + i, { twoPhase }),
         )
-        await using first = await own.open()
-        await using second = await other.open()
-        for (const { store } of [first, second]) {
-          await store.execute('create table calls (call_key text primary key)')
-          await store.execute('create table tally (saga text primary key, n integer not null)')
-        }
-        await recordTrace(first.store)
-        const at = { own: first.at, other: second.at }
+        await using first = await freshHoldfast(own)
+        await using second = await freshHoldfast(other)
+        for (const { hf } of [first, second]) await createProgramTables(hf)
+        await recordTrace(first.hf)
+        const at = { own: first.url, other: second.url }
         const opened = openPrograms(at)
         await runRound({ random, programs, at, stores: opened }).finally(() => opened.close())
       }
@@ -109,19 +118,18 @@ async function runWithRestore({ random, programs, at, stores }: Round): Promise<
   const before = programs.filter((program) => program.seed % 4 !== 0 && hasOnePath(program))
   const after = programs.filter((program) => !before.includes(program))
   for (const program of before) await start(program)
-  const runner = startFixture<{ ready: boolean }>(PROCESS, {
-    args: [JSON.stringify({ ...at, version: 1, ttlMs: 20_000 })],
-  })
+  const runner = launch(at, { version: 1 })
+  await runner.line((line) => line.ready, { intervalMs: 1 })
   const progress = async (): Promise<void> => {
-    const events = async () => (await own.read('select 1 from trace')).length
+    const events = async () => (await storeOf(own).read('select 1 from trace')).length
     const wanted = (await events()) + 1 + random() * before.length * 2
     await until(async () => (await events()) >= wanted || hasEnded(stores), { intervalMs: 1 })
   }
   await progress()
-  const goBack = await keepStateAt(at.own)
+  const goBack = await keepState(at.own)
   await progress()
   await goBack()
-  await until(() => own.read('select 1'))
+  await until(() => storeOf(own).read('select 1'))
   for (const program of after) await start(program)
   await until(() => hasEnded(stores), { intervalMs: 50, what: 'the programs to end' })
   await untilSettled(stores)
@@ -151,17 +159,9 @@ async function runWithKills({ random, programs, at, stores }: Round): Promise<vo
   const { own, twoPhase } = stores
   const definition = toSaga(stores)
   for (const program of programs) await definition.start(own, program.seed, { id: idOf(program) })
-  // Four kills and two lost leases in a row would rightly make a saga stuck. The survivors' leases must
-  // therefore outlast the stalls of a busy machine.
-  const survivor = { version: 2, ttlMs: 4_000 }
-  const launch = (failpoint?: string) =>
-    startFixture<{ ready: boolean }>(PROCESS, {
-      // The last process runs the new version of the code.
-      args: [JSON.stringify({ ...at, ...(failpoint === undefined ? survivor : { failpoint, version: 1 }) })],
-    })
   const sendEvents = async (): Promise<void> => {
     for (const program of programs) {
-      const handle = definition.get(own, idOf(program))
+      const handle = definition.get(idOf(program))
       // Send each signal twice with the same id, as a broker might.
       for (const signal of signalsOf(program)) {
         await handle.signal(signal, 1, { id: signal })
@@ -179,7 +179,9 @@ async function runWithKills({ random, programs, at, stores }: Round): Promise<vo
     const hit = 1 + Math.floor(random() * 12)
     // Never pause a process on SQLite, because a paused writer keeps the file locked.
     const action = isPostgres(at.own) && i % 2 === 1 ? 'stop' : 'kill'
-    const child = launch(`${point}=${action}@${hit}`)
+    // A paused process must also see on its own clock that its lease has expired, so that lease is short.
+    const lease = action === 'kill' ? { owner: 'killed' } : { ttlMs: 2_000 }
+    const child = launch(at, { version: 1, failpoint: `${point}=${action}@${hit}`, ...lease })
     // The process may reach its failpoint before it is ready.
     let hasExited = false
     void child.exited.then(() => {
@@ -188,14 +190,18 @@ async function runWithKills({ random, programs, at, stores }: Round): Promise<vo
     await until(() => child.lines.length > 0 || hasExited || isStopped(child.pid), { intervalMs: 50 })
     if (i === 1) await sendEvents()
     await Promise.race([child.exited, lifetime(300 + random() * 500)])
-    if (action === 'kill') await child.kill()
-    else {
+    if (action === 'kill') {
+      await child.kill()
+      await endLeases(own, { owner: 'killed' })
+    } else {
       child.freeze()
       frozen.push(child)
     }
   }
   await lifetime(random() * 500) // an outage, during which timers become due
-  const [last, joining] = [launch(), lifetime(random() * 500).then(() => launch())]
+  // The last processes run the new version of the code.
+  const last = launch(at, { version: 2 })
+  const joining = lifetime(random() * 500).then(() => launch(at, { version: 2 }))
   await last.line((line) => line.ready)
   await (await joining).line((line) => line.ready)
   await sendEvents()
@@ -207,10 +213,15 @@ async function runWithKills({ random, programs, at, stores }: Round): Promise<vo
   await untilSettled(stores)
   await Promise.all([last.kill(), (await joining).kill()])
   expect(await problemsOf(programs, stores)).toEqual([])
-  expect(await readUnsettled(stores.own)).toEqual([])
+  expect(await readUnsettled(storeOf(own))).toEqual([])
 }
 
-async function hasEnded({ own }: ProgramStores): Promise<boolean> {
+function launch(at: ProgramAddresses, settings: RunnerSettings) {
+  return startFixture<{ ready: boolean }>(PROCESS, { args: [JSON.stringify({ ...at, ...settings })] })
+}
+
+async function hasEnded(stores: ProgramStores): Promise<boolean> {
+  const own = storeOf(stores.own)
   const rows = await own.read(
     sql`select 1 from ${own.table('saga')} where ended_at_ms is null and state <> 'stuck' limit 1`,
   )
@@ -237,9 +248,10 @@ function areConcurrent({ nodes }: Program, ...steps: string[]): boolean {
 
 async function problemsOf(
   programs: readonly Program[],
-  { own, other }: ProgramStores,
+  stores: ProgramStores,
   { isTraced = true } = {},
 ): Promise<string[]> {
+  const [own, other] = [storeOf(stores.own), storeOf(stores.other)]
   const problems: string[] = []
   for (const program of programs) {
     const id = idOf(program)

@@ -28,7 +28,10 @@ async function waitBehindProxy() {
   url.port = String(proxy.port)
   const pool = new pg.Pool({ connectionString: url.href })
   pool.on('error', () => {})
-  const far = postgres(pool, { clock: { ...systemClock, monotonic: () => link.elapsedMs } })
+  const far = postgres(pool, {
+    schema: near.store.schema,
+    clock: { ...systemClock, monotonic: () => link.elapsedMs },
+  })
   onTestFinished(async () => {
     await far.close()
     await pool.end()

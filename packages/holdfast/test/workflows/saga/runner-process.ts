@@ -1,37 +1,34 @@
 /** A child process that runs random programs. If `failpoint` is set, it kills or pauses itself there. */
 
-import { startRecovery } from '#support/on-store'
-import { armFailpointsFromEnv } from '../../../src/api/testing/index.ts'
-import { sagaRunner } from './engine.ts'
+import { armFailpointsFromEnv } from 'holdfast/internal/testing'
+import { LONG_TTL_MS } from '#support/leases'
 import { toChild, toSaga } from './program.ts'
-import { openPrograms } from './program-stores.ts'
+import { openPrograms, type ProgramAddresses } from './program-stores.ts'
 
-const { own, other, failpoint, version, ttlMs } = JSON.parse(process.argv[2] as string) as {
-  own: string
-  other: string
-  failpoint?: string
-  version: number
-  ttlMs?: number
+export interface RunnerSettings {
+  readonly version: number
+  readonly failpoint?: string
+  readonly owner?: string
+  readonly ttlMs?: number
 }
 
-const stores = openPrograms({ own, other })
+const given = JSON.parse(process.argv[2] as string) as ProgramAddresses & RunnerSettings
+const { version, failpoint, owner, ttlMs = LONG_TTL_MS } = given
+
+const stores = openPrograms(given)
 armFailpointsFromEnv(failpoint)
-if (stores.twoPhase !== undefined)
-  startRecovery(stores.twoPhase, { intervalMs: 200, inDoubtTimeoutMs: 2_000 })
-const runner = sagaRunner(stores.own, {
-  sagas: [toSaga(stores, version), toChild(stores)],
-  // Two-phase steps need a longer lease: they lock the SQLite file during PREPARE, which delays renewals.
-  ttlMs: ttlMs ?? (stores.twoPhase === undefined ? 1_000 : 2_000),
-  pollIntervalMs: 25,
-  parkDelayMs: 5,
-  // This limit is longer than any wait for the database. An `s.step` that is still running after the limit
-  // could be compensated twice.
-  abandonTimeoutMs: 10_000,
-  concurrency: 32,
+const recovery = stores.twoPhase === undefined ? [] : [stores.twoPhase.recovery]
+const worker = stores.own.worker([toSaga(stores, version), toChild(stores), ...recovery], {
+  owner,
+  ttlMs,
+  sagas: {
+    pollIntervalMs: 25,
+    parkDelayMs: 5,
+    // This limit is longer than any wait for the database. An `s.step` that is still running after the limit
+    // could be compensated twice.
+    abandonTimeoutMs: 10_000,
+    concurrency: 32,
+  },
 })
-await runner.ready
+await worker.start()
 process.stdout.write('{"ready":true}\n')
-process.stdin.once('data', async () => {
-  await runner.stop()
-  process.exit(0)
-})

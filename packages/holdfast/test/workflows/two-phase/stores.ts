@@ -1,10 +1,10 @@
 /** The stores of the two-phase tests. Child processes import this file too. */
 
+import { holdfast } from 'holdfast'
 import pg from 'pg'
 import type { TwoPhaseSetup } from '#support/on-store'
 import { twoPhaseOn } from '#support/on-store'
-import { openSqlite } from '#support/sqlite'
-import { postgres, sqlite } from '#support/store-engines'
+import { storeOf, storeOnPool } from '#support/store-at'
 import type { ContextCarrier } from '../../../src/core/context/carrier.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
@@ -42,9 +42,9 @@ export function openStores({ place, orders, payments, log }: Addresses, context?
     pool.on('error', () => {})
     pool.on('connect', (client) => client.on('error', () => {}))
     pools.push(pool)
-    return postgres(pool, { context })
+    return storeOnPool(pool, { context })
   }
-  const ordersStore = place === 'sqlite' ? sqlite({ open: () => openSqlite(orders), context }) : open(orders)
+  const ordersStore = place === 'sqlite' ? storeOf(holdfast(`sqlite:${orders}`, { context })) : open(orders)
   return {
     orders: ordersStore,
     payments: open(payments),

@@ -2,6 +2,7 @@
 
 import pg from 'pg'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
+import { LONG_TTL_MS } from '#support/leases'
 import { createOutbox, type TestRelayOptions } from '#support/message-engines'
 import { openStoreAt, type StoreAt } from '#support/store-at'
 import { freshStore, storeKinds } from '#support/stores'
@@ -117,7 +118,7 @@ describe.each(storeKinds)('a relay on %s', (kind) => {
     await open(kind)
     const error = vi.spyOn(console, 'error').mockImplementation(() => {})
     const other = openStoreAt(opened.at)
-    const relay = start({ ttlMs: 1_000 }, other.store)
+    const relay = start({ ttlMs: LONG_TTL_MS }, other.store)
     await relay.ready
     await other[Symbol.asyncDispose]()
     await until(() => relay.health().state === 'failed')
@@ -181,7 +182,7 @@ describe('a relay on postgres', () => {
     await store.execute(`alter database ${name} set default_transaction_read_only = on`)
     await using other = openStoreAt(opened.at)
     const { log, lines } = logger()
-    const relay = start({ log, ttlMs: 1_000 }, other.store)
+    const relay = start({ log, ttlMs: LONG_TTL_MS }, other.store)
     await until(() => relay.health().lastError !== undefined)
     expect(relay.health().state).toBe('starting')
     expect(lines.filter((line) => line.startsWith('warn'))).toHaveLength(1)

@@ -1,6 +1,7 @@
 /** Tests with relays in child processes, which are killed, suspended and resumed. */
 
 import { describe, expect, it } from 'vitest'
+import { endLeases } from '#support/leases'
 import { createOutbox } from '#support/message-engines'
 import { type Fixture, startFixture } from '#support/process'
 import { isStopped } from '#support/process-killer'
@@ -11,8 +12,8 @@ import { sql } from '../../../../src/store/sql/sql.ts'
 import type { Store } from '../../../../src/store/store.ts'
 import { countRows, useStore } from '../stores.ts'
 
-/** The leases are short, because the tests wait for takeovers. */
-const TTL_MS = 1_000
+/** A suspended relay stops because its own clock shows that its leases have expired. `endLeases` cannot do that. */
+const SHORT_LEASES = { TTL_MS: '2000' }
 
 const IDLE_TIMEOUT = { PGOPTIONS: '-c idle_in_transaction_session_timeout=2s' }
 
@@ -39,7 +40,7 @@ interface Scenario {
 }
 
 /** Creates a database for each test, and returns functions that work on it. */
-function prepare(kind: StoreKind, ttlMs: number): Scenario {
+function prepare(kind: StoreKind): Scenario {
   let store: Store
   let at: string
   useStore(kind, async (opened) => {
@@ -54,7 +55,7 @@ function prepare(kind: StoreKind, ttlMs: number): Scenario {
 
   const start: Scenario['start'] = (failpoints = '', env = {}): Fixture<{ event: string; owner: string }> =>
     startFixture(new URL('../fixtures/relay-process.ts', import.meta.url), {
-      args: [kind, at, String(ttlMs)],
+      args: [kind, at],
       env: { HOLDFAST_FAILPOINTS: failpoints, ...env },
     })
 
@@ -100,9 +101,7 @@ function prepare(kind: StoreKind, ttlMs: number): Scenario {
 
 export function describeRelaySharing(kind: StoreKind): void {
   describe(`relay processes on ${kind}`, () => {
-    // The leases are long, so that they do not expire on a busy machine. An expired lease could cause
-    // duplicates.
-    const { start, publish, holders, drained, audit, store } = prepare(kind, 10_000)
+    const { start, publish, holders, drained, audit, store } = prepare(kind)
 
     it.each([2, 4])(
       '%i processes share the partitions without duplicating or reordering messages',
@@ -124,7 +123,7 @@ export function describeRelaySharing(kind: StoreKind): void {
 
 export function describeRelayCrashes(kind: StoreKind): void {
   describe(`crashes of relay processes on ${kind}`, () => {
-    const { start, publish, holders, drained, audit } = prepare(kind, TTL_MS)
+    const { start, publish, holders, drained, audit, store } = prepare(kind)
 
     it('another process takes over after SIGKILL and keeps the order', async () => {
       const first = start()
@@ -133,6 +132,7 @@ export function describeRelayCrashes(kind: StoreKind): void {
       await first.line((line) => line.event === 'stored')
       await first.kill()
       await publishing
+      await endLeases(store())
       start()
       await drained()
       await audit()
@@ -148,6 +148,7 @@ export function describeRelayCrashes(kind: StoreKind): void {
       await publish(300)
       const { exited } = start(`${place}=kill@2`)
       expect((await exited).signal).toBe('SIGKILL')
+      await endLeases(store())
       start()
       await drained()
       const { copies } = await audit()
@@ -159,7 +160,7 @@ export function describeRelayCrashes(kind: StoreKind): void {
 
 export function describeRelayZombies(kind: StoreKind): void {
   describe(`frozen relay processes on ${kind}`, () => {
-    const { start, publish, holders, drained, audit, store } = prepare(kind, TTL_MS)
+    const { start, publish, holders, drained, audit, store } = prepare(kind)
 
     // On SQLite, a process that is suspended in a transaction keeps the file locked until it is killed.
     if (kind === 'postgres')
@@ -176,6 +177,7 @@ export function describeRelayZombies(kind: StoreKind): void {
           const zombie = start(`${place}=stop@1`, { REFUSE: '1', PGAPPNAME: 'zombie' })
           await until(() => isStopped(zombie.pid), { what: 'the process to freeze' })
           await store().query(endAllButParking)
+          await endLeases(store())
           const successor = start()
           await publish(100)
           await emptied()
@@ -183,6 +185,7 @@ export function describeRelayZombies(kind: StoreKind): void {
           zombie.thaw()
           await until(async () => (await holders()).size === 2, { what: 'the thawed process to rejoin' })
           await successor.kill()
+          await endLeases(store(), { owner: `relay-${successor.pid}:` })
           await publish(100)
           await emptied()
           expect((await audit()).copies).toBeLessThanOrEqual(IN_FLIGHT_MAX)
@@ -202,7 +205,10 @@ export function describeRelayZombies(kind: StoreKind): void {
         // normally ends such transactions. At the failpoint `deleting`, however, the message rows must stay
         // locked. In that case, the test terminates only the session that renews the leases.
         const locksStay = place === 'outbox.relay.deleting'
-        const zombie = start(`${place}=stop@1`, locksStay ? { PGAPPNAME: 'zombie' } : IDLE_TIMEOUT)
+        const zombie = start(`${place}=stop@1`, {
+          ...SHORT_LEASES,
+          ...(locksStay ? { PGAPPNAME: 'zombie' } : IDLE_TIMEOUT),
+        })
         await until(async () => (await holders()).size === 1, { what: 'a holder' })
         const publishing = publish(400)
         await until(() => isStopped(zombie.pid), { what: 'the process to freeze' })

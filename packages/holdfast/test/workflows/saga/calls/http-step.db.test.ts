@@ -5,7 +5,7 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { z } from 'zod'
 import { type FreshPool, freshPool } from '#support/postgres'
-import { postgres } from '#support/store-engines'
+import { storeOnPool } from '#support/store-at'
 import { until } from '#support/wait'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import type { Store } from '../../../../src/store/store.ts'
@@ -30,7 +30,7 @@ beforeAll(async () => {
   const onSqlite = stores[0] as (typeof stores)[number]
   journal = await onSqlite.open()
   database = await freshPool({ max: 10 })
-  accounts = postgres(database.pool)
+  accounts = storeOnPool(database.pool)
   await prepareAccounts(accounts)
 })
 afterAll(async () => {

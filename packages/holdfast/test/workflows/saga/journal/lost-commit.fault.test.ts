@@ -3,7 +3,7 @@
 import pg from 'pg'
 import { expect, it } from 'vitest'
 import { createOutbox } from '#support/message-engines'
-import { postgres } from '#support/store-engines'
+import { storeOnPool } from '#support/store-at'
 import { tcpProxy } from '#support/tcp-proxy'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import type { OwnTransaction, Store } from '../../../../src/store/store.ts'
@@ -47,7 +47,7 @@ async function cuttingStore(url: string) {
   pool.on('error', () => {})
   pool.on('connect', (client) => client.on('error', () => {}))
   return {
-    store: postgres(pool, { prepare: false }),
+    store: storeOnPool(pool, { prepare: false }),
     /** The number of connections cut so far. */
     get cuts() {
       return cut

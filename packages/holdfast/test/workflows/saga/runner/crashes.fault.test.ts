@@ -1,6 +1,7 @@
 /** Kills workers and checks that their sagas in flight are recovered. Uses only the public API. */
 
 import { describe, expect, it } from 'vitest'
+import { endLeases } from '#support/leases'
 import { until } from '#support/wait'
 import { freshTrips } from './trip-world.ts'
 
@@ -29,6 +30,7 @@ describe.each(SETUPS)('a killed worker on $name', ({ kind, isKysely }) => {
       })
       expect(await world.launch({ failpoint }).exited).toMatchObject({ signal: 'SIGKILL' })
       expect((await admin.sagas({ filter: { waitsFor: 'step' } }))?.items.length).toBeGreaterThan(0)
+      await endLeases(hf)
       await Promise.all([world.startWorker(trip), world.startWorker(trip)])
       for (const { id, fails } of trips) {
         const ended = await trip
@@ -58,8 +60,7 @@ describe.each(SETUPS)('a killed worker on $name', ({ kind, isKysely }) => {
     const { hf, ask, admin } = world
     const handle = await ask.start(hf, undefined, { id: 'q' })
     // The process is killed after it reads the reply but before it delivers the reply to the saga.
-    // The lease is long, because an expired lease would reload the saga and hit the failpoint too early.
-    const killed = world.launch({ parkDelayMs, ttlMs: 2_000, failpoint })
+    const killed = world.launch({ parkDelayMs, failpoint })
     await until(async () => (await admin.saga('q'))?.timeline.length === 1, {
       what: 'the question to be sent',
     })
@@ -70,6 +71,7 @@ describe.each(SETUPS)('a killed worker on $name', ({ kind, isKysely }) => {
     await world.startWorker(world.answers, world.replies)
     expect(await killed.exited).toMatchObject({ signal: 'SIGKILL' })
     expect(await handle.state()).toBe('running')
+    await endLeases(hf, { owner: 'child' })
     await world.startWorker(ask)
     expect(await handle.result()).toBe(42)
     expect(await world.effectsOf('q')).toEqual([['asked'], []])
@@ -88,8 +90,7 @@ it('a saga that crashes every worker becomes stuck, and the other sagas complete
   for (const id of ids) await trip.start(hf, {}, { id })
   let deaths = 0
   for (;;) {
-    // A lost lease counts as a crash. So the leases outlast any pause, and the test ends them after each death.
-    const child = world.launch({ ttlMs: 60_000 })
+    const child = world.launch()
     const stuck = until(async () => (await poison.state()) === 'stuck', { intervalMs: 20 })
     const end = await Promise.race([child.exited, stuck.then(() => undefined)])
     stuck.catch(() => {})
@@ -97,7 +98,7 @@ it('a saga that crashes every worker becomes stuck, and the other sagas complete
     expect(end.signal).toBe('SIGKILL')
     deaths += 1
     expect(deaths).toBeLessThan(10)
-    await world.expireLeases()
+    await endLeases(hf)
   }
   expect(deaths).toBe(6)
   expect((await admin.saga('poison'))?.why).toMatch(/died, or lost its lease, 6 times in a row/)

@@ -4,6 +4,7 @@
  */
 
 import { armFailpointsFromEnv } from 'holdfast/internal/testing'
+import { LONG_TTL_MS } from '#support/leases'
 import { openTrips, type TripSettings } from './trip.ts'
 
 export interface ProcessSettings {
@@ -15,7 +16,7 @@ export interface ProcessSettings {
 }
 
 const given = JSON.parse(process.argv[2] as string) as TripSettings & ProcessSettings
-const { failpoint, ttlMs = 600, parkDelayMs = 5 } = given
+const { failpoint, ttlMs = LONG_TTL_MS, parkDelayMs = 5 } = given
 
 const print = (line: object): void => void process.stdout.write(`${JSON.stringify(line)}\n`)
 const silent = (): void => {}
@@ -31,7 +32,7 @@ const { hf, trip, ask, ticks, close } = openTrips(
   { debug: silent, info: silent, warn: onLost, error: onLost },
 )
 armFailpointsFromEnv(failpoint)
-const options = { ttlMs, sagas: { pollIntervalMs: 20, parkDelayMs } }
+const options = { owner: 'child', ttlMs, sagas: { pollIntervalMs: 20, parkDelayMs } }
 await hf.worker([trip, ask, ...(given.ticks ? [ticks] : [])], options).start()
 print({ ready: true })
 

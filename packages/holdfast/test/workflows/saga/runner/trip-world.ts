@@ -33,10 +33,6 @@ export async function freshTrips(kind: StoreKind, given: Omit<TripSettings, 'own
     effectsOf: async (id: string) => [await effectsIn(own, id), await effectsIn(other, id)] as const,
     launch: (options: ProcessSettings = {}) =>
       startFixture<Line>(PROCESS, { args: [JSON.stringify({ ...settings, ...options })] }),
-    /** Ends all leases now. Needs SQLite. */
-    async expireLeases() {
-      for (const table of ['lease', 'heartbeat']) await own.query(`update holdfast_${table} set until_ms = 0`)
-    },
     startWorker: (...definitions: WorkDefinition[]) =>
       trips.hf.worker(definitions, { ttlMs: 5_000, sagas: { pollIntervalMs: 20, parkDelayMs: 0 } }).start(),
     async [Symbol.asyncDispose]() {

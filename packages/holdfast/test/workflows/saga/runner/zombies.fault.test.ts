@@ -6,7 +6,7 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { type FreshPool, freshPool } from '#support/postgres'
 import { isStopped } from '#support/process-killer'
-import { postgres } from '#support/store-engines'
+import { storeOnPool } from '#support/store-at'
 import { storeKinds } from '#support/stores'
 import { until } from '#support/wait'
 import type { Store } from '../../../../src/store/store.ts'
@@ -19,7 +19,7 @@ let accounts: Store
 let service: Service
 beforeAll(async () => {
   database = await freshPool()
-  accounts = postgres(database.pool)
+  accounts = storeOnPool(database.pool)
   await prepareAccounts(accounts)
   service = await serveAccounts('fastify', accounts)
 })
