@@ -73,6 +73,12 @@ describe.each(storeKinds)('stores on %s', (kind) => {
     const grown = open({ a: a(), b: b(), c: c() })
     for (const key of ['a1', 'b1', 'c1']) expect((await grown.of(key)).name).toBe(key[0])
     expect((await open({ a: a(), b: b() }).of('b3')).name).toBe('b')
+
+    // The home store misses this key. It must not record a wrong map, which it would accept the next time.
+    await open({ a: closed(holdfast(DOWN)), b: b(), c: c() }).of('b4')
+    const wrong = () => open({ a: a(), b: b(), c: c() }, { storeOf: () => 'a' })
+    await expect(wrong().of('b4')).rejects.toMatchObject(MISMATCH)
+    await expect(wrong().of('b4')).rejects.toMatchObject(MISMATCH)
   })
 
   it('give a new key to only one of the processes that race with different maps', async () => {

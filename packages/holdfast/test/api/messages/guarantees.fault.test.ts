@@ -34,6 +34,21 @@ async function begin({ url }: Shop) {
   }
 }
 
+it('keeps the order of a key while its destination is unavailable', async () => {
+  const broker = memoryBroker()
+  const publish = broker.publish.bind(broker)
+  let outages = 1
+  broker.publish = async (batch, options) =>
+    outages-- > 0
+      ? batch.map(() => ({ kind: 'unavailable', error: new Error('the partition has no leader') }))
+      : publish(batch, options)
+  const shop = await freshShop('postgres', { broker: () => broker })
+  await place(shop, 'a', [1, 2, 3])
+  await shop.hf.worker([shop.orders.consumer('c', { placed })]).start()
+  await has(shop, 3)
+  expect(await shop.effects()).toEqual(['a1', 'a2', 'a3'])
+})
+
 it.each(['queue', 'broker'])('neither skips nor waits for open transactions, through the %s', async (way) => {
   const shop = await freshShop('postgres', way === 'broker' ? { broker: () => memoryBroker() } : {})
   await shop.hf.worker([shop.orders.consumer('c', { placed })]).start()

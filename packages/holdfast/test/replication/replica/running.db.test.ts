@@ -45,6 +45,19 @@ describe.each(inThisRun(storeKinds))('a running replica on %s', (kind) => {
     })
   })
 
+  it('is as stale as its oldest pull from a member', async () => {
+    await using berlin = await openSite('berlin', kind)
+    await using oslo = await openSite('oslo')
+    await using paris = await openSite('paris')
+    await using running = startReplication(berlin.replica, { peers: links(oslo, paris) })
+    await until(async () => (await berlin.replica.staleness()).staleMs !== null)
+    await running.stop()
+    await berlin.store.execute(
+      "update holdfast_replica_member set pulled_at_ms = pulled_at_ms - 3600000 where replica = 'oslo'",
+    )
+    expect((await berlin.replica.staleness()).staleMs).toBeGreaterThanOrEqual(3_600_000)
+  })
+
   it('catches up without a broker, and fetches only records that differ', async () => {
     await using berlin = await openSite('berlin', kind)
     await using paris = await openSite('paris', kind)
