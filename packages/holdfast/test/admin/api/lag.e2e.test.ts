@@ -300,7 +300,8 @@ describe.each(process.env.HOLDFAST_TEST_SHORT ? (['postgres'] as const) : storeK
     expect(problems.filter((text: string) => text.includes('lags by'))).toHaveLength(expected.length)
     if (lag !== null) {
       const { code, out } = await holdfast(alert)
-      expect([code, out.includes('OK'), out.replaceAll(/\s+/g, ' ')]).toEqual([
+      // The output begins with the path of an SQLite file, whose random part can contain "OK".
+      expect([code, /\bOK\b/.test(out), out.replaceAll(/\s+/g, ' ')]).toEqual([
         1,
         false,
         expect.stringContaining(why),
