@@ -24,7 +24,29 @@ interface Guide {
 
 const GUIDES: readonly Guide[] = [
   // In the order of docs/README.md.
+  { page: 'recipes', packages: ['libsql', 'zod'] },
   { page: 'row-locks', packages: ['pg'] },
+  { page: 'versioned-updates', packages: ['libsql'] },
+  { page: 'retries', packages: ['libsql'] },
+  { page: 'start-from-sql', packages: ['pg'] },
+  { page: 'operate-sagas', packages: ['libsql'] },
+  { page: 'locks', packages: ['libsql'] },
+  { page: 'ids', packages: ['libsql'] },
+  {
+    page: 'tenants',
+    packages: [
+      'libsql',
+      'drizzle-orm',
+      '@electric-sql/pglite',
+      '@opentelemetry/api',
+      '@opentelemetry/core',
+      '@opentelemetry/context-async-hooks',
+    ],
+  },
+  { page: 'test-your-code', packages: ['@electric-sql/pglite', 'libsql', 'zod'] },
+  { page: 'deploy-and-migrate', packages: ['pg'] },
+  { page: 'change-in-a-deploy', packages: ['libsql', 'zod'] },
+  { page: 'erase-data', packages: ['libsql'] },
 ]
 
 /** Replaces npx, which takes longer to start than most of the programs take to run. */

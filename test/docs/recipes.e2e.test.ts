@@ -32,7 +32,8 @@ it.each(storeKinds)('runs each recipe on %s', async (kind) => {
   const folder = tempFolder('recipes')
   linkPackages(folder.path, 'zod')
   const blocks = readBlocks(readFileSync(join(root, 'docs/how-to/recipes.md'), 'utf8'))
-  writeFileSync(folder.file('recipes.ts'), blocks.map((block) => block.text).join('\n'))
+  const recipes = blocks.filter((block) => block.info === 'js' && !block.text.startsWith('// main.mjs'))
+  writeFileSync(folder.file('recipes.ts'), recipes.map((block) => block.text).join('\n'))
   const { hf, receive, notify, partner, refund, decide, index, invoices, backfill } = await import(
     folder.file('recipes.ts')
   )
