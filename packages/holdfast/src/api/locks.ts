@@ -140,13 +140,19 @@ export interface LeaderDefinition extends WorkDefinition {
   /** Returns the current leader, or undefined if there is none. */
   leader(): Promise<Leader | undefined>
   /** Yields the current leader and then each change. Ends when `signal` fires. */
-  observe(options?: { readonly signal?: AbortSignal }): AsyncGenerator<Leader | undefined, void, undefined>
+  observe(options?: {
+    /** Ends the iteration. Default: none. */
+    readonly signal?: AbortSignal
+  }): AsyncGenerator<Leader | undefined, void, undefined>
   /**
    * If this process leads, ends its term. Returns the next leader, or undefined if none is elected within
    * `timeoutMs` (default 10,000).
    * @throws CONFIG_INVALID if no worker of this process has run the definition
    */
-  handOver(options?: { readonly timeoutMs?: number }): Promise<Leader | undefined>
+  handOver(options?: {
+    /** How long to wait for the next leader. Default 10,000. */
+    readonly timeoutMs?: number
+  }): Promise<Leader | undefined>
 }
 
 /**

@@ -20,7 +20,10 @@ const Options = v.object({ outsideTransaction: v.optional(flag, false) })
  */
 export async function migrationSql(
   hf: AnyHoldfast,
-  options?: { readonly outsideTransaction?: boolean | undefined },
+  options?: {
+    /** Returns only the steps that cannot run in a transaction. Default false. */
+    readonly outsideTransaction?: boolean | undefined
+  },
 ): Promise<string> {
   const { store } = internalsOf('migrationSql', hf)
   const { outsideTransaction } = resolveOptions('migrationSql', Options, options)

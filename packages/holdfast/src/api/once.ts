@@ -29,7 +29,7 @@ export interface OnceRequest {
   readonly scope?: string
   /**
    * The arguments of the operation. Only their hash is stored. The order of object keys does not matter. An
-   * object whose data cannot be read, such as FormData or a promise, is refused.
+   * object whose data cannot be read, such as FormData or a promise, is refused. Default: none.
    */
   readonly input?: unknown
 }

@@ -102,7 +102,10 @@ export interface RecordReplica<Tx, C extends Collections> {
   get<Name extends CollectionName<C>>(
     collection: Name,
     key: string,
-    options?: ReadOptions & { readonly tx?: Tx },
+    options?: ReadOptions & {
+      /** Reads in this transaction. Default: outside your transactions. */
+      readonly tx?: Tx
+    },
   ): Promise<FoundRecord<ValueOf<C, Name>>>
   /**
    * Returns one page of the records in this database, sorted by the code points of their keys. Deleted records
@@ -116,7 +119,10 @@ export interface RecordReplica<Tx, C extends Collections> {
    */
   list<Name extends CollectionName<C>>(
     collection: Name,
-    options?: ListRecordsOptions & { readonly tx?: Tx },
+    options?: ListRecordsOptions & {
+      /** Reads in this transaction. Default: outside your transactions. */
+      readonly tx?: Tx
+    },
   ): Promise<RecordPage<ValueOf<C, Name>>>
   /**
    * Returns the topic of a collection with `changes: true`. Each transaction that writes, deletes or merges a

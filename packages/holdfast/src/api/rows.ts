@@ -123,7 +123,10 @@ export function mergeVersioned<R extends object = Row, H extends AnyHoldfast = A
   table: string,
   key: Key,
   merge: (current: R, attempt: number) => Changes | undefined | Promise<Changes | undefined>,
-  options: MergeOptions & { readonly tx?: TxOrAny<H> } = {},
+  options: MergeOptions & {
+    /** Runs all attempts in this transaction. Default: each attempt has its own. */
+    readonly tx?: TxOrAny<H>
+  } = {},
 ): Promise<Versioned<R>> {
   const subject = 'mergeVersioned'
   const { store } = internalsOf(subject, hf)

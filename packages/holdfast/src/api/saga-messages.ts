@@ -53,7 +53,10 @@ export interface SagaCommandContext extends EventContext {
 export function sagaHandler<Tx, Data>(
   hf: Holdfast<Tx>,
   handler: (tx: Tx, data: Data, context: SagaCommandContext) => unknown,
-  given?: { readonly retentionMs?: number | undefined },
+  given?: {
+    /** How long a command is remembered. Default: 30 days. */
+    readonly retentionMs?: number | undefined
+  },
 ): (tx: Tx, data: Data, context: EventContext) => Promise<void> {
   const { retentionMs } = resolveOptions('sagaHandler', v.object({ retentionMs: stepRetentionMs }), given)
   const barrier = barrierOf(internalsOf('sagaHandler', hf), 'messages', retentionMs)

@@ -72,12 +72,9 @@ export interface TopicDefinition<E extends Events> {
   readonly encode?: Encode<EventToEncode<E>> | undefined
   /**
    * Returns the event in a record, or undefined to skip the record. If it throws, the record becomes a dead
-   * letter. If it returns a promise that rejects, the record is retried.
-   *
-   * @example
-   * ```ts
-   * hf.topic('scans', { events: { scanned: Scan }, key: (scan) => scan.sku, decode: (record) => ({ type: 'scanned', data: record.json() }) })
-   * ```
+   * letter. If it returns a promise that rejects, the record is retried.  @example ```ts hf.topic('scans', {
+   * events: { scanned: Scan }, key: (scan) => scan.sku, decode: (record) => ({ type: 'scanned', data:
+   * record.json() }) }) ``` By default, the record is read as the JSON `{ type, data }`.
    */
   readonly decode?: Decode | undefined
 }

@@ -55,7 +55,10 @@ export interface TwoPhaseCoordinator<P extends TwoPhaseParticipants> {
    */
   transaction<T, Name extends keyof P & string = keyof P & string>(
     work: (transactions: BranchTransactions<P, Name>) => T | PromiseLike<T>,
-    options?: RunOptions & { readonly only?: readonly Name[] },
+    options?: RunOptions & {
+      /** The participants of this transaction. Default: all. */
+      readonly only?: readonly Name[]
+    },
   ): Promise<T>
   /** Finishes the transactions of crashed processes. Add it to the list of at least one worker. */
   readonly recovery: WorkDefinition

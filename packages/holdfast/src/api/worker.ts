@@ -38,7 +38,10 @@ export interface Worker {
    * await worker.stop({ drainTimeoutMs: 20_000 })
    * ```
    */
-  stop(options?: { readonly drainTimeoutMs?: number }): Promise<void>
+  stop(options?: {
+    /** How long to wait for work in flight. Default: 10,000 for consumers, 5,000 for sagas and the relay. */
+    readonly drainTimeoutMs?: number
+  }): Promise<void>
   /**
    * Deletes expired rows, and does all work that is due. Use it in tests and serverless functions. A worker
    * that was not running starts for this call, without its leaders, and stops afterwards.

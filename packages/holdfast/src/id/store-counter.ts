@@ -10,7 +10,7 @@ export const StoreCounterOptions = v.object({
   name: v.optional(storedName(), 'ids'),
   /**
    * The counter never reserves a number below this value. Set it after you restore a backup or switch from
-   * another counter.
+   * another counter. Default: no lowest value.
    */
   notBelow: v.optional(sequenceNumber, 0n),
 })

@@ -54,7 +54,11 @@ export interface Admin {
   message(id: string): Promise<MessageDetails | null>
 
   /** Finds the events of a key that the queue in the database retains, also the handled ones. */
-  events(query: { readonly key: string; readonly after?: string }): Promise<RetainedEvents | null>
+  events(query: {
+    readonly key: string
+    /** The `next` value of the previous page. Default: the first page. */
+    readonly after?: string
+  }): Promise<RetainedEvents | null>
 
   /** Groups dead letters, stuck sagas and failed sagas by their innermost cause. */
   gaveUp(): Promise<Groups<FailureGroup> | null>
@@ -99,7 +103,13 @@ export interface Admin {
    * @throws CONFIG_INVALID if the filter is empty
    * @throws the error of an item that could not be changed. Earlier items stay changed.
    */
-  run(request: ActionRequest, options: Actor & { readonly dryRun?: boolean }): Promise<ActionReport>
+  run(
+    request: ActionRequest,
+    options: Actor & {
+      /** Reports what the action would do, and writes nothing. Default false. */
+      readonly dryRun?: boolean
+    },
+  ): Promise<ActionReport>
   /**
    * Counts the items to which the action applies, and stores them as a plan that is valid for an hour. Does
    * not change the items.

@@ -54,6 +54,7 @@ export interface FaultyBrokerOptions {
    * `seed`.
    */
   readonly random?: () => number
+  /** The source of time, for tests. Default: the system's clock. */
   readonly clock?: Clock
   /** Called for each injected fault. Default: none. */
   readonly onFault?: (fault: Fault) => void

@@ -42,7 +42,12 @@ const Options = v.object({
  * ```
  */
 export function memoryBroker(
-  options: { readonly partitions?: number; readonly name?: string } = {},
+  options: {
+    /** The number of partitions, from 1 to 1,024. Default 8. */
+    readonly partitions?: number
+    /** The name of the broker. Default `memory`. */
+    readonly name?: string
+  } = {},
 ): MemoryBroker {
   const { partitions, name } = resolveOptions('memoryBroker', Options, options)
   const messages: Message[] = []

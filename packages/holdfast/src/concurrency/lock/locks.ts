@@ -138,7 +138,10 @@ export interface Locks extends AsyncDisposable {
    * for (const { name, holders } of await locks.list()) console.log(name, holders.length)
    * ```
    */
-  list(options?: { readonly limit?: number }): Promise<LockInfo[]>
+  list(options?: {
+    /** The maximum number of locks to return. Default 1,000. */
+    readonly limit?: number
+  }): Promise<LockInfo[]>
   /**
    * Returns the holders and waiters of one lock, or undefined if it has none.
    * @example
@@ -156,7 +159,13 @@ export interface Locks extends AsyncDisposable {
    * await locks.forceRelease('invoice:42')
    * ```
    */
-  forceRelease(name: string, options?: { readonly holder?: string }): Promise<LockInfo | undefined>
+  forceRelease(
+    name: string,
+    options?: {
+      /** Removes only this holder. Default: all holders. */
+      readonly holder?: string
+    },
+  ): Promise<LockInfo | undefined>
   /**
    * Releases all locks of this object and closes the connections that the engine opened.
    * @example

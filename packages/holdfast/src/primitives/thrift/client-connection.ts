@@ -11,7 +11,9 @@ import { applicationException, type Method, type Reply, UNKNOWN_METHOD } from '.
 export interface ThriftClientTls {
   /** The trusted certificate authorities. Default: the authorities that Node trusts. */
   readonly ca?: string | Buffer | undefined
+  /** The client's certificate, for mutual TLS. Default: none. */
   readonly cert?: string | Buffer | undefined
+  /** The private key of `cert`. Default: none. */
   readonly key?: string | Buffer | undefined
   /** The name that the server's certificate must contain. Default: the host name. */
   readonly servername?: string | undefined

@@ -21,6 +21,7 @@ const HybridClockOptions = v.object({
    * Default: none.
    */
   last: v.optional(valueThat<HlcTimestamp>('a stamp', (value) => isObject('last', value) === true)),
+  /** The source of time, for tests. Default: the system's clock. */
   clock: v.optional(clock, systemClock),
 })
 export type HybridClockOptions = v.InferInput<typeof HybridClockOptions>

@@ -19,6 +19,7 @@ const ConfirmOptions = v.object({
   writtenBy: count(1, Number.MAX_SAFE_INTEGER),
   /** How long to wait for the other members. Default 5,000. */
   timeoutMs: v.optional(durationMs(), 5_000),
+  /** Ends the wait. Default: none. */
   signal: v.optional(abortSignal),
 })
 export type ConfirmOptions = v.InferInput<typeof ConfirmOptions>

@@ -102,7 +102,9 @@ export async function logConflict(
 }
 
 const ConflictFilter = v.object({
+  /** The name of the collection. Default: any. */
   collection: v.optional(text),
+  /** The key of the record. Default: any. */
   key: v.optional(text),
   /** The maximum number of conflicts to return. Default 100. */
   limit: v.optional(count(1, 1_000_000), 100),

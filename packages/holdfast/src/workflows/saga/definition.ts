@@ -189,11 +189,14 @@ export interface Tcc<Tried> {
 export interface HttpCall<Result> {
   /** The address of the participant's step. */
   readonly url: string | URL
-  /** Sent as plain JSON, so a Date arrives as a string. A replay checks that the input has not changed. */
+  /**
+   * Sent as plain JSON, so a Date arrives as a string. A replay checks that the input has not changed.
+   * Default: none.
+   */
   readonly input?: unknown
   /** Additional request headers, for example for authorization. Default: none. */
   readonly headers?: Readonly<Record<string, string>>
-  /** Validates the result. An invalid result fails the step. */
+  /** Validates the result. An invalid result fails the step. Default: none. */
   readonly schema?: StandardSchemaV1<unknown, Result>
   /** If true, the step is compensated by calling the same URL with the phase `compensate`. Default false. */
   readonly compensate?: boolean
@@ -214,8 +217,9 @@ export interface HttpCall<Result> {
  * `?transport=framed` for a server with the framed transport.
  */
 export interface ThriftCall<Result> extends Omit<HttpCall<Result>, 'headers' | 'fetch'> {
-  /** The secret token that the participant requires. The journal does not store the token. */
+  /** The secret token that the participant requires. The journal does not store the token. Default: none. */
   readonly token?: string | undefined
+  /** The certificates of a TLS connection. Default: see `ThriftClientTls`. */
   readonly tls?: ThriftClientTls | undefined
 }
 

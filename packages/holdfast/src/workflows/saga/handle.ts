@@ -28,7 +28,10 @@ export interface SagaHandle<Output = unknown, Tx = AnyTransaction> {
    * const receipt = await checkout.get(`checkout-${order.id}`).result({ signal: AbortSignal.timeout(5_000) })
    * ```
    */
-  result(options?: { readonly signal?: AbortSignal }): Promise<Output>
+  result(options?: {
+    /** Ends the wait, but not the saga. Default: none. */
+    readonly signal?: AbortSignal
+  }): Promise<Output>
   /**
    * Returns the current state, without waiting for the saga. It is `waiting` during the delay of a start, and for a job
    * until a worker has begun it.
@@ -52,7 +55,10 @@ export interface SagaHandle<Output = unknown, Tx = AnyTransaction> {
    * await checkout.get(`checkout-${order.id}`).cancel()
    * ```
    */
-  cancel(options?: { readonly tx?: Tx }): Promise<boolean>
+  cancel(options?: {
+    /** Makes the call part of this transaction. Default: it commits by itself. */
+    readonly tx?: Tx
+  }): Promise<boolean>
   /**
    * Sends a signal, which is stored until the saga calls `s.receive(name)`. Signals with the same name and
    * `id` are delivered only once. Returns false if the saga has already ended.
@@ -67,7 +73,12 @@ export interface SagaHandle<Output = unknown, Tx = AnyTransaction> {
   signal(
     name: string,
     payload?: unknown,
-    options?: { readonly id?: string; readonly tx?: Tx },
+    options?: {
+      /** Identifies duplicates of the signal. Default: each call sends a new signal. */
+      readonly id?: string
+      /** Makes the call part of this transaction. Default: it commits by itself. */
+      readonly tx?: Tx
+    },
   ): Promise<boolean>
 }
 

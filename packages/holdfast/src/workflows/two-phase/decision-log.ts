@@ -169,9 +169,11 @@ export interface LogRequestLimits {
 }
 
 export interface DecisionFilter {
+  /** The ids of the transactions. Default: any. */
   readonly ids?: readonly string[] | undefined
   /** Includes decisions that all participants have applied. Default false. */
   readonly finished?: boolean | undefined
+  /** The maximum number of decisions to return. Default 10,000. */
   readonly limit?: number | undefined
 }
 

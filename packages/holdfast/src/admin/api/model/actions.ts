@@ -15,6 +15,7 @@ interface Ids {
 /** Without `topic`, selects the consumers of this name in all topics. */
 export interface ConsumerFilter {
   readonly name: string
+  /** The name of the topic. Default: all topics. */
   readonly topic?: string
 }
 
@@ -94,12 +95,14 @@ export type ActionRequest =
       readonly filter: ActionTarget<SagaSelection>
       /** The name of the call. Default: the only failing call, or else the last skipped one. */
       readonly step?: string | undefined
+      /** The result that the saga's code receives for the call. Default: none. */
       readonly result?: unknown
     } & Repeats)
   | {
       readonly action: 'sagas.signal'
       readonly filter: ActionTarget<SagaSelection>
       readonly name: string
+      /** The value that `s.receive` returns. Default: none. */
       readonly payload?: unknown
     }
   /** Releases locks. A holder keeps its lock if it acquired the lock after the action was planned. */

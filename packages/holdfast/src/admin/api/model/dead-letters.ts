@@ -1,16 +1,21 @@
 import type { Content, ErrorView } from './content.ts'
 
 export interface DeadLetterViewFilter {
+  /** Selects only these items. Default: any. */
   readonly ids?: readonly string[]
+  /** `outbox/<name>` or `inbox/<group>`. Default: any. */
   readonly source?: string
+  /** The name of the topic. Default: any. */
   readonly topic?: string
-  /** A value of `FailureGroup.cause`. */
+  /** A value of `FailureGroup.cause`. Default: any. */
   readonly cause?: string
+  /** The key of the message. Default: any. */
   readonly key?: string
+  /** The minimum age of the dead letter. Default: any age. */
   readonly olderThanMs?: number
   /**
    * Text to find in the message id, key, reason or payload. The other filters apply first, and only the
-   * newest 10,000 remaining rows are searched.
+   * newest 10,000 remaining rows are searched. Default: none.
    */
   readonly search?: string
 }

@@ -5,7 +5,7 @@ export interface Count {
 }
 
 export interface Paging {
-  /** The `next` value of the previous page. */
+  /** The `next` value of the previous page. Default: the first page. */
   readonly after?: string
   /** The page size. Default 50, at most 200. */
   readonly limit?: number

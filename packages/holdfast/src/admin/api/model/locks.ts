@@ -11,9 +11,11 @@ export interface LocksAndLeases {
 
 /** Selects lock holders. Without `name`, at most 10,000 held locks are searched. */
 export interface LockFilter {
+  /** The name of the lock. Default: any. */
   readonly name?: string
+  /** The name of the holder. Default: any. */
   readonly holder?: string
-  /** A case-sensitive substring of the lock name or the holder. */
+  /** A case-sensitive substring of the lock name or the holder. Default: none. */
   readonly search?: string
 }
 

@@ -47,9 +47,13 @@ export type MessageState = 'ready' | 'blocked' | 'delayed' | 'queued' | 'parked'
 
 /** Selects messages whose last attempt has failed, and which therefore block their key. */
 export interface FailingMessageFilter {
+  /** Selects only these items. Default: any. */
   readonly ids?: readonly string[]
+  /** `outbox/<name>` or `inbox/<group>`. Default: any. */
   readonly source?: string
+  /** The name of the topic. Default: any. */
   readonly topic?: string
+  /** The key of the message. Default: any. */
   readonly key?: string
 }
 
@@ -57,10 +61,13 @@ export interface FailingMessageFilter {
 export interface MessageQuery extends Paging {
   readonly filter: {
     readonly state: MessageState
+    /** `outbox/<name>` or `inbox/<group>`. Default: any. */
     readonly source?: string
+    /** The name of the topic. Default: any. */
     readonly topic?: string
+    /** The key of the message. Default: any. */
     readonly key?: string
-    /** A substring of the message id, key, error or payload. */
+    /** A substring of the message id, key, error or payload. Default: none. */
     readonly search?: string
   }
 }

@@ -16,7 +16,9 @@ export interface ReplicaView {
 }
 
 export interface ConflictSelection {
+  /** The name of the collection. Default: any. */
   readonly collection?: string
+  /** The key of the record. Default: any. */
   readonly key?: string
 }
 

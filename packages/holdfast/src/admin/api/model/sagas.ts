@@ -30,18 +30,26 @@ export type SagaAction =
   `sagas.${'retry' | 'skip' | 'compensate' | 'cancel' | 'signal' | 'abandon' | 'purge'}`
 
 export interface SagaSelection {
+  /** The ids of the sagas. Default: any. */
   readonly ids?: readonly string[]
+  /** The name of the definition. Default: any. */
   readonly name?: string
-  /** The result of the definition's `key`. Without that option, its `uniqueKey` or `debounce.key`. */
+  /**
+   * The result of the definition's `key`. Without that option, its `uniqueKey` or `debounce.key`. Default:
+   * any.
+   */
   readonly key?: string
+  /** The stored state. Default: any. */
   readonly state?: SagaStateName
+  /** The event for which the saga waits. Default: any. */
   readonly waitsFor?: SagaWait
-  /** A value of `FailureGroup.cause`. */
+  /** A value of `FailureGroup.cause`. Default: any. */
   readonly cause?: string
+  /** The minimum time since the start of the saga. Default: any age. */
   readonly olderThanMs?: number
   /**
    * Text to find in the id, reason or input. The other filters apply first, and only the newest 10,000
-   * remaining rows are searched.
+   * remaining rows are searched. Default: none.
    */
   readonly search?: string
 }

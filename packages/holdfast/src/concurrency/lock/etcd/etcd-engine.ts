@@ -22,6 +22,7 @@ export interface EtcdLocksOptions {
   readonly prefix?: string
   /** The time limit of one request. After 400 ms of silence, another node is asked too. Default 4,000. */
   readonly requestTimeoutMs?: number
+  /** The source of time, for tests. Default: the system's clock. */
   readonly clock?: Clock
 }
 

@@ -31,6 +31,7 @@ import { ENQUEUE, READ_QUEUE, REMOVE, RENEW, SCAN } from './scripts.ts'
 export interface RedisLocksOptions {
   /** The prefix of keys and channels. On a cluster it must contain a hash tag. Default `{holdfast}:`. */
   readonly prefix?: string
+  /** The source of time, for tests. Default: the system's clock. */
   readonly clock?: Clock
 }
 

@@ -20,6 +20,7 @@ import { isExpired, ZookeeperSession } from './zookeeper-session.ts'
 export interface ZookeeperLocksOptions {
   /** The parent node of all locks. Default `/holdfast/locks`. */
   readonly root?: string
+  /** The source of time, for tests. Default: the system's clock. */
   readonly clock?: Clock
 }
 

@@ -38,6 +38,7 @@ export interface DirectBrokerOptions {
    * counts as refused. Messages with the same key still wait for that call to end. Default 10,000.
    */
   readonly timeoutMs?: number | undefined
+  /** The source of time, for tests. Default: the system's clock. */
   readonly clock?: Clock | undefined
 }
 

@@ -58,6 +58,7 @@ export interface NatsOptions {
   readonly deduplicationRetentionMs?: number | undefined
   /** The server redelivers a message that is not acknowledged within this time. Default 10,000. */
   readonly ackTimeoutMs?: number | undefined
+  /** The source of time, for tests. Default: the system's clock. */
   readonly clock?: Clock | undefined
   /** Receives warnings and errors. Default: the `log` of `holdfast()`. */
   readonly log?: Logger | undefined

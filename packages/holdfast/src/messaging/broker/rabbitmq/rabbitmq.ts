@@ -67,6 +67,7 @@ export interface RabbitMqOptions {
    * message, which would fail all other messages in flight. Default 16 MiB.
    */
   readonly maxPayloadBytes?: number | undefined
+  /** The source of time, for tests. Default: the system's clock. */
   readonly clock?: Clock | undefined
   /** Receives warnings and errors. Default: the `log` of `holdfast()`. */
   readonly log?: Logger | undefined

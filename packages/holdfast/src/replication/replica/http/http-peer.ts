@@ -8,12 +8,13 @@ import { PEER_MESSAGE_BYTES_MAX, type PeerLink } from '../peer-link.ts'
 const HttpPeerOptions = v.object({
   /** The address at which the peer's application calls `handlePeerRequest`. */
   url: valueThat<string>('an absolute URL', (value) => isUrl('url', value) === true),
-  /** Headers to send with each request, for example for authentication. */
+  /** Headers to send with each request, for example for authentication. Default: none. */
   headers: v.optional(
     valueThat<Readonly<Record<string, string>>>('an object', (value) => isObject('headers', value) === true),
   ),
   /** The time limit of one request. Default 30,000. */
   timeoutMs: v.optional(durationMs(), 30_000),
+  /** Sends the requests. Default: the global `fetch`. */
   fetch: v.optional(functionOf<typeof fetch>()),
 })
 export type HttpPeerOptions = v.InferInput<typeof HttpPeerOptions>

@@ -27,14 +27,19 @@ export type StepHandler<Input, Tx = BegunTransaction, Result = unknown, Forward 
  * succeed.
  */
 export interface HttpStep<Input = unknown, Tx = BegunTransaction, Result = unknown> {
-  /** If set, calls with any other step name wait for a deploy that serves them. */
+  /** If set, calls with any other step name wait for a deploy that serves them. Default: any name. */
   readonly step?: string
-  /** Validates the input of `do` and `try`. Invalid input is rejected with STEP_INVALID. */
+  /** Validates the input of `do` and `try`. Invalid input is rejected with STEP_INVALID. Default: none. */
   readonly schema?: StandardSchemaV1<unknown, Input>
+  /** Performs the step. Required, unless you define `try`. */
   readonly do?: StepHandler<Input, Tx, Result>
+  /** Undoes `do`. Default: none. */
   readonly compensate?: StepHandler<unknown, Tx, unknown, Stored<NoInfer<Result>>>
+  /** Makes a reservation, in place of `do`. */
   readonly try?: StepHandler<Input, Tx, Result>
+  /** Makes the reservation final. Define it together with `try`. */
   readonly confirm?: StepHandler<unknown, Tx, unknown, Stored<NoInfer<Result>>>
+  /** Releases the reservation. Define it together with `try`. */
   readonly cancel?: StepHandler<unknown, Tx, unknown, Stored<NoInfer<Result>>>
   /** The maximum size of a request body. Default 1,000,000. */
   readonly maxPayloadBytes?: number
