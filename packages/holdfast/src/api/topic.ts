@@ -72,9 +72,13 @@ export interface TopicDefinition<E extends Events> {
   readonly encode?: Encode<EventToEncode<E>> | undefined
   /**
    * Returns the event in a record, or undefined to skip the record. If it throws, the record becomes a dead
-   * letter. If it returns a promise that rejects, the record is retried.  @example ```ts hf.topic('scans', {
-   * events: { scanned: Scan }, key: (scan) => scan.sku, decode: (record) => ({ type: 'scanned', data:
-   * record.json() }) }) ``` By default, the record is read as the JSON `{ type, data }`.
+   * letter. If it returns a promise that rejects, the record is retried. By default, the record is read as the
+   * JSON `{ type, data }`.
+   *
+   * @example
+   * ```ts
+   * hf.topic('scans', { events: { scanned: Scan }, key: (scan) => scan.sku, decode: (record) => ({ type: 'scanned', data: record.json() }) })
+   * ```
    */
   readonly decode?: Decode | undefined
 }
