@@ -107,7 +107,8 @@ export function updateVersioned<Tx>(
 
 /**
  * Reads the row, calls `merge` for the changes, and updates the row if its version is unchanged. Retries
- * after a conflict. Returns the row as it was read, and its new version.
+ * after a conflict. Returns the updated row with its version. If the update has removed the row from a view, returns
+ * the former row with the former version.
  *
  * Each attempt has its own transaction, unless you pass `options.tx`. `merge` may run several times, so it
  * must have no side effects. It can return `{}` or undefined to skip the update.

@@ -119,6 +119,18 @@ describe('rows', () => {
     expect(await file.query('select tags from event')).toEqual([{ tags: '[]' }])
   })
 
+  it('loses no merge if its result is the base of the next update', async () => {
+    const { hf, query } = main
+    await query('create table dish (id integer primary key, likes integer, version integer default 1)')
+    await query('insert into dish (id, likes) values (1, 0)')
+    const like = ({ likes }: { likes: number }) => ({ likes: likes + 1 })
+    const { row, version } = await mergeVersioned(hf, 'dish', { id: 1 }, like)
+    await hf.transaction((tx) => updateVersioned(hf, tx, 'dish', { id: 1 }, version, like(row)))
+    expect(await query('select likes from dish')).toEqual([{ likes: 2 }])
+    const moved = await mergeVersioned(hf, 'dish', { id: 1 }, () => ({ id: 2 }))
+    expect(moved).toMatchObject({ row: { id: 2 }, version: 4n })
+  })
+
   it('loses no increment with row locks or with merges', async () => {
     const { hf } = main
     type Likes = { likes: number }

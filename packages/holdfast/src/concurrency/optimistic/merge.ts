@@ -17,9 +17,9 @@ import {
   type Changes,
   checkRow,
   type Key,
+  keyAfter,
   readRow,
   updateRow,
-  type Version,
   type Versioned,
   type VersionOptions,
   versionEntries,
@@ -140,9 +140,8 @@ export async function mergeVersioned<R extends object = Row>(
     if (current === undefined) throw new HoldfastError('ROW_NOT_FOUND', { table })
     const changes = await merge(current.row, attempt)
     if (changes === undefined || Object.keys(changes).length === 0) return current
-    const version: Version = await runSteps(
-      updateRow(tx, table, key, current.version, changes, versionOptions),
-    )
-    return { row: current.row, version }
+    await runSteps(updateRow(tx, table, key, current.version, changes, versionOptions))
+    // Old values with the new version would let the caller overwrite this update without a conflict.
+    return (await runSteps(readRow<R>(tx, table, keyAfter(key, changes), versionOptions))) ?? current
   }
 }

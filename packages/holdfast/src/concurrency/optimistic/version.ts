@@ -186,7 +186,7 @@ export function checkRow(subject: string, table: string, key: Key): void {
 }
 
 /** Returns the row's key after the update, which might have changed key columns. */
-function keyAfter(key: Key, changes: Changes): Key {
+export function keyAfter(key: Key, changes: Changes): Key {
   return {
     ...key,
     ...Object.fromEntries(Object.entries(changes).filter(([name]) => Object.hasOwn(key, name))),
