@@ -1,6 +1,6 @@
 import type { RaceDefinition } from 'holdfast-devtools'
 import type pg from 'pg'
-import { inTransaction } from '../../test/support/in-transaction.ts'
+import { inTransaction } from '../../test/support/database/in-transaction.ts'
 
 /** A well-known race and its repaired version. Neither version has an assertion. */
 export interface Case {

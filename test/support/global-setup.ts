@@ -1,6 +1,6 @@
 /** Runs once in the main process, before the tests that need a database. Workers inherit its environment. */
 import type { TestProject } from 'vitest/node'
-import { type DatabaseSources, prepareDatabaseSources } from './database-sources.ts'
+import { type DatabaseSources, prepareDatabaseSources } from './database/sources.ts'
 import { startPostgres } from './postgres-server.ts'
 import { openRunFolder } from './run-folder.ts'
 import { stopSharedServers } from './servers.ts'

@@ -1,10 +1,10 @@
 import { randomBytes } from 'node:crypto'
 import pg from 'pg'
 import { inject } from 'vitest'
-import { type Contents, databaseUrl, templateOf } from './database-sources.ts'
+import { type Contents, databaseUrl, templateOf } from './database/sources.ts'
 import { afterEachFile } from './each-file/cleanups.ts'
 
-export { inTransaction } from './in-transaction.ts'
+export { inTransaction } from './database/in-transaction.ts'
 
 export interface FreshDatabase extends AsyncDisposable {
   readonly url: string

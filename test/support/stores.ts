@@ -1,6 +1,6 @@
 import { migrations } from '../../packages/holdfast/src/admin/tables/index.ts'
 import { migrate } from '../../packages/holdfast/src/store/migrations/migration-runner.ts'
-import type { Contents } from './database-sources.ts'
+import type { Contents } from './database/sources.ts'
 import { tempFolder } from './files.ts'
 import { freshDatabase } from './postgres.ts'
 import { openStoreAt, type PostgresSettings, type StoreAt } from './store-at.ts'

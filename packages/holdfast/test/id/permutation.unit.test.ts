@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs'
 import { describe, expect, it } from 'vitest'
-import { fc } from '#support/fast-check'
+import { fc } from '#support/random/fast-check'
 import { createIdGenerator } from '../../src/api/ids.ts'
 import { feistel } from '../../src/id/feistel.ts'
 import { composeRaw, splitRaw } from '../../src/id/layout.ts'

@@ -1,5 +1,5 @@
 import { describe, expect, expectTypeOf, it } from 'vitest'
-import { fc } from '#support/fast-check'
+import { fc } from '#support/random/fast-check'
 import { defineIdType } from '../../src/id/id-type.ts'
 import { bigintsAsText } from '../../src/id/json.ts'
 import { base62, crockford32, decimal, readId } from '../../src/id/text.ts'

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest'
-import { SEED } from '#support/random-cases'
+import { SEED } from '#support/random/cases'
 import { freshStore, inThisRun, storeKinds } from '#support/stores'
 import { seededRandom } from '../../../src/api/testing/index.ts'
 import type { LockEngine, LockRequest } from '../../../src/concurrency/lock/engine.ts'

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
-import { fc } from '#support/fast-check'
-import { casesOf } from '#support/random-cases'
+import { casesOf } from '#support/random/cases'
+import { fc } from '#support/random/fast-check'
 import { freshStore } from '#support/stores'
 import { until } from '#support/wait'
 import { migrations } from '../../../src/admin/tables/index.ts'

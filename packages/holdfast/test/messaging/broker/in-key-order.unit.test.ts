@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { fc } from '#support/fast-check'
+import { fc } from '#support/random/fast-check'
 import type { Message, PublishResult } from '../../../src/messaging/broker/broker.ts'
 import { publishInKeyOrder } from '../../../src/messaging/broker/in-key-order.ts'
 

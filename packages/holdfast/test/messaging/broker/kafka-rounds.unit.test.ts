@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { fc } from '#support/fast-check'
+import { fc } from '#support/random/fast-check'
 import { type RoundEntry, Rounds } from '../../../src/messaging/broker/kafka/rounds.ts'
 
 const REFUSED = { kind: 'refused', error: 'no' } as const

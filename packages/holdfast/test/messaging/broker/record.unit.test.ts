@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { fc } from '#support/fast-check'
+import { fc } from '#support/random/fast-check'
 import { brokerRecordOf, contentOf } from '../../../src/messaging/broker/record.ts'
 import { parseExactJson, withExponents } from '../../../src/messaging/exact-json.ts'
 import { toStorableMessage } from '../../../src/messaging/inbox/received-message.ts'

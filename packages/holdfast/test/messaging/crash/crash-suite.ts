@@ -7,7 +7,7 @@ import { tempFolder } from '#support/files'
 import { endLeases } from '#support/leases'
 import { freshDatabase } from '#support/postgres'
 import { type Exit, startFixture } from '#support/process'
-import { SEED } from '#support/random-cases'
+import { SEED } from '#support/random/cases'
 import { openSqlite } from '#support/sqlite'
 import { openStoreAt } from '#support/store-at'
 import {

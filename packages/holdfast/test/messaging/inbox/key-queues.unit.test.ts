@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { fc } from '#support/fast-check'
+import { fc } from '#support/random/fast-check'
 import { type KeyQueue, KeyQueues } from '../../../src/messaging/inbox/key-queues.ts'
 
 type Owner = { readonly name: string }

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { fc } from '#support/fast-check'
+import { fc } from '#support/random/fast-check'
 import { type LeaseSnapshot, planRebalance } from '../../../src/primitives/lease/rebalance.ts'
 
 /**

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { fc } from '#support/fast-check'
+import { fc } from '#support/random/fast-check'
 import { encodeThriftMessage, KIND } from '../../../src/primitives/thrift/binary.ts'
 import { Frames, inTransport } from '../../../src/primitives/thrift/frames.ts'
 import { health, startSaga } from '../../../src/primitives/thrift/idl.ts'

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { fc } from '#support/fast-check'
 import { manualClock } from '#support/manual-clock'
+import { fc } from '#support/random/fast-check'
 import { nextStamp } from '../../../src/replication/crdt/hybrid-clock.ts'
 import {
   compareHlcTimestamps,

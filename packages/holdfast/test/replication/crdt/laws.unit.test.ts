@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { fc } from '#support/fast-check'
-import { casesOf, SEED } from '#support/random-cases'
+import { casesOf, SEED } from '#support/random/cases'
+import { fc } from '#support/random/fast-check'
 import {
   compareVectors,
   gCounter,

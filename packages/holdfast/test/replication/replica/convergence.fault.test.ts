@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { SEED } from '#support/random-cases'
+import { SEED } from '#support/random/cases'
 import type { StoreKind } from '#support/stores'
 import { runCampaign } from './campaign.ts'
 import { runMembershipCampaign } from './membership-campaign.ts'

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { fc } from '#support/fast-check'
+import { fc } from '#support/random/fast-check'
 import { classifyContext, decodeContext, encodeContext } from '../../../src/replication/replica/context.ts'
 import { readRecord } from '../../../src/replication/replica/policy.ts'
 import { type RecordState, recordState, writeRecord } from '../../../src/replication/replica/record-state.ts'

@@ -2,7 +2,7 @@ import { mergeable, observedRemoveMap, observedRemoveSet, pnCounter } from 'hold
 import { expect, it } from 'vitest'
 import { z } from 'zod'
 import { type GoBack, keepState } from '#support/go-back'
-import { SEED } from '#support/random-cases'
+import { SEED } from '#support/random/cases'
 import { seededRandom } from '../../../src/api/testing/index.ts'
 import { openMember } from './http-member.ts'
 

@@ -9,7 +9,7 @@ import { type ActionRequest, type Admin, createAdmin } from 'holdfast/admin'
 import { createTwoPhase } from 'holdfast/two-phase'
 import { expect, it } from 'vitest'
 import { freshHoldfast } from '#support/fresh-holdfast'
-import { SEED } from '#support/random-cases'
+import { SEED } from '#support/random/cases'
 import { storeKinds } from '#support/stores'
 import { seededRandom } from '../../../src/api/testing/index.ts'
 import {

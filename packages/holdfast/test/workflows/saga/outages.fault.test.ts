@@ -4,7 +4,7 @@
  * `HOLDFAST_SAGA_PROGRAMS` sets the number of programs, and `HOLDFAST_TEST_SEED` the first seed.
  */
 import { expect, it } from 'vitest'
-import { SEED } from '#support/random-cases'
+import { SEED } from '#support/random/cases'
 import { storeKinds } from '#support/stores'
 import { advance } from '../../../src/api/entries/testing.ts'
 import { seededRandom } from '../../../src/api/testing/index.ts'

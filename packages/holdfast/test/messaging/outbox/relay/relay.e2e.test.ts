@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { describe, expect, it } from 'vitest'
-import { fc } from '#support/fast-check'
 import { createOutbox, type TestOutbox, type TestRelayOptions } from '#support/message-engines'
+import { fc } from '#support/random/fast-check'
 import { openStoreAt } from '#support/store-at'
 import { storeKinds } from '#support/stores'
 import { until } from '#support/wait'
