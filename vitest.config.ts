@@ -61,6 +61,7 @@ const ONLY_IN_FULL_RUN = [
   '**/workflows/two-phase/{failover,killed-and-down}.fault.test.ts',
   '**/cli/locks-engines.e2e.test.ts',
   'test/shards/servers.fault.test.ts',
+  'test/docs/integration-guides.e2e.test.ts',
   // Bursts of callbacks on every library.
   `${LIBRARIES}/bursts.e2e.test.ts`,
   // A migration of a million rows.
@@ -88,7 +89,7 @@ const ONLY_IN_FULL_RUN = [
   'test/examples/bank.e2e.test.ts',
   'test/interrupted/interrupted.fault.test.ts',
   // Without these files, Kafka, Python and the studio run in their short form.
-  `${KAFKA}/{leaders.fault,node.fault,secure.db}.test.ts`,
+  `${KAFKA}/{guide.e2e,leaders.fault,node.fault,secure.db}.test.ts`,
   'test/python/{guides.e2e,hunt,hunt-first-run,rolling-deploy.fault,thrift-steps.fault}.test.ts',
   '**/admin/studio/incidents.test.ts',
 ]

@@ -1,13 +1,12 @@
 /** Runs each tab of docs/how-to/your-library.md whose library is installed here. */
-import { spawn } from 'node:child_process'
-import { once } from 'node:events'
+import { execFile } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { promisify } from 'node:util'
 import { expect, it } from 'vitest'
 import { linkPackages, root } from '#support/checkout'
 import { tempFolder } from '#support/files'
 import { freshPool } from '#support/postgres'
-import { until } from '#support/wait'
 import { readBlocks } from './blocks.ts'
 
 const blocks = readBlocks(readFileSync(join(root, 'docs/how-to/your-library.md'), 'utf8'))
@@ -27,19 +26,11 @@ it.each([
     blocks.find(({ text }) => text.includes(`'holdfast/${entry}'`))?.text ?? '',
   )
   const env = { DATABASE_URL: database.url }
-  const child = spawn(process.execPath, ['--import', 'tsx', 'shop.mts'], {
+  const { stdout } = await promisify(execFile)(process.execPath, ['--import', 'tsx', 'shop.mts'], {
     cwd: folder.path,
     env,
-    stdio: 'inherit',
   })
-  const closed = once(child, 'close')
-  const invoiced = async () =>
-    (await database.pool.query('select id from orders join invoices using (id)')).rows
-  try {
-    await until(async () => child.exitCode !== null || (await invoiced()).length > 0)
-  } finally {
-    child.kill()
-    await closed
-  }
-  expect(await invoiced()).toEqual([{ id: 'o-1' }])
+  expect(stdout.trimEnd()).toBe(blocks.find(({ info }) => info === 'text')?.text)
+  const { rows } = await database.pool.query('select id from orders join invoices using (id)')
+  expect(rows).toEqual([{ id: 'o-1' }])
 })

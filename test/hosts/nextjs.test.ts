@@ -19,10 +19,10 @@ beforeAll(async () => {
 })
 
 it('has the files that the guide shows', () => {
-  const blocks = readBlocks(readFileSync(join(root, 'docs/how-to/nextjs.md'), 'utf8')).filter(
-    ({ file }) => file,
+  const blocks = readBlocks(readFileSync(join(root, 'docs/how-to/nextjs.md'), 'utf8')).filter(({ info }) =>
+    info.startsWith('ts'),
   )
-  expect(blocks).toHaveLength(3)
+  expect(blocks).toHaveLength(7)
   for (const { file = '', text } of blocks) expect(`${text}\n`).toBe(readFileSync(join(folder, file), 'utf8'))
 })
 

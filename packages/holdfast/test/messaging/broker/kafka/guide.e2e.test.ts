@@ -1,0 +1,9 @@
+import { it } from 'vitest'
+import { followGuide } from '../../../../../../test/docs/follow-guide.ts'
+import { describeKafka, hostOf } from './cluster.ts'
+
+await describeKafka('the guide', {}, ({ url }) => {
+  const packages = ['libsql', 'zod', '@platformatic/kafka']
+  it('prints the output that it shows', () =>
+    followGuide({ page: 'kafka', packages, env: { KAFKA_BROKERS: hostOf(url) } }))
+})

@@ -1,0 +1,63 @@
+/**
+ * Follows a guide in an empty folder, from top to bottom:
+ *
+ * - A block that begins with a comment such as `// app.ts` is saved as that file, and replaces an earlier one.
+ * - A `text` block is the standard output of the block before it, which is such a file or an `sh` block.
+ *   In that output, `…` stands for any text within a line.
+ * - A block marked `sh fails` must exit with 1. An `sh` block without an output does not run.
+ */
+import { spawnSync } from 'node:child_process'
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect } from 'vitest'
+import { linkPackages, root } from '#support/checkout'
+import { tempFolder } from '#support/files'
+import { freshDatabase } from '#support/postgres'
+import { readBlocks } from './blocks.ts'
+
+export interface Guide {
+  /** The name of a page in docs/how-to. */
+  readonly page: string
+  /** The packages that the page tells its reader to install, besides Holdfast and tsx. With `pg`, it gets a DATABASE_URL. */
+  readonly packages: readonly string[]
+  /** The variables that the page reads, such as the address of a broker. */
+  readonly env?: Readonly<Record<string, string>>
+}
+
+/** Replaces npx, which takes longer to start than most of the programs take to run. */
+const NPX = `npx() {
+  program=$1; shift
+  if [ $program = tsx ]; then node --import tsx "$@"; else "${root}node_modules/.bin/$program" "$@"; fi
+}`
+
+export async function followGuide({ page, packages, env }: Guide): Promise<void> {
+  using folder = tempFolder('guide')
+  await using database = packages.includes('pg') ? await freshDatabase() : undefined
+  linkPackages(folder.path, 'tsx', ...packages)
+  writeFileSync(folder.file('package.json'), '{ "type": "module" }\n')
+  const blocks = readBlocks(readFileSync(join(root, `docs/how-to/${page}.md`), 'utf8'))
+  expect.hasAssertions()
+
+  for (const [i, { info, text }] of blocks.entries()) {
+    const file = /^(?:\/\/|--) ([\w.-]+\.\w+)\n/.exec(text)?.[1]
+    if (file !== undefined) writeFileSync(folder.file(file), `${text}\n`)
+    const output = blocks[i + 1]
+    if (output?.info !== 'text') continue
+    const command = file === undefined ? text : `npx tsx ${file}`
+    const run = spawnSync('sh', ['-ec', `${NPX}\n${command}`], {
+      cwd: folder.path,
+      env: { ...process.env, DATABASE_URL: database?.url, FORCE_COLOR: undefined, ...env },
+      encoding: 'utf8',
+      timeout: 200_000,
+    })
+    expect(run.status, `${command}\n${run.stdout}${run.stderr}`).toBe(info === 'sh fails' ? 1 : 0)
+    expect(run.stdout.trimEnd().split('\n'), command).toEqual(output.text.split('\n').map(expectedLine))
+  }
+}
+
+function expectedLine(line: string): unknown {
+  if (!line.includes('…')) return line
+  return expect.stringMatching(
+    new RegExp(`^${line.replace(/[$()*+.?[\\\]^{|}]/g, '\\$&').replaceAll('…', '.*')}$`),
+  )
+}

@@ -1,0 +1,37 @@
+/** Follows the guides to brokers, hosts and operations. The guide to Kafka runs with Kafka's other tests. */
+import { it, onTestFinished } from 'vitest'
+import { freePorts } from '#support/ports'
+import { ownNats, ownRabbitmq } from '#support/servers'
+import { followGuide } from './follow-guide.ts'
+
+it.each([
+  { page: 'find-a-race', packages: ['pg'] },
+  { page: 'metrics-and-traces', packages: ['libsql', 'zod'] },
+  { page: 'nestjs', packages: ['@nestjs/common', '@nestjs/core', 'typeorm', 'pg', 'zod'] },
+  { page: 'serverless', packages: ['pg'] },
+  { page: 'studio', packages: ['libsql'] },
+])('$page prints the output that it shows', followGuide)
+
+it('run-in-production prints the output that it shows', async () => {
+  const [port] = await freePorts(1)
+  await followGuide({
+    page: 'run-in-production',
+    packages: ['libsql'],
+    env: { HOST: '127.0.0.1', PORT: `${port}` },
+  })
+})
+
+// These guides use the topic `orders` without a prefix, so they do not share a server with other tests.
+it.for([
+  { page: 'nats', start: ownNats, drivers: ['@nats-io/transport-node', '@nats-io/jetstream'] },
+  { page: 'rabbitmq', start: ownRabbitmq, drivers: ['rabbitmq-client'] },
+])('$page prints the output that it shows', async ({ page, start, drivers }, { skip }) => {
+  const server = await start()
+  if (server === undefined) return skip(`${page} is not installed`)
+  onTestFinished(() => server.kill())
+  await followGuide({
+    page,
+    packages: ['libsql', 'zod', ...drivers],
+    env: { [`${page.toUpperCase()}_URL`]: server.url },
+  })
+})
