@@ -10,6 +10,10 @@ on:
         description: Run every suite, with `.ci/run --all`
         type: boolean
         default: false
+      node:
+        description: The major version of Node for the suites
+        type: number
+        default: 20
 
 permissions:
   contents: read
@@ -19,7 +23,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: ${{ inputs.all && 120 || 45 }}
     container:
-      image: node:20-bookworm
+      image: node:${{ inputs.node || 20 }}-bookworm
       # The cluster tests create network namespaces. The init process reaps the processes that tests kill.
       options: --privileged --init --shm-size 1g
     steps:

@@ -9,7 +9,26 @@ permissions:
   contents: read
 
 jobs:
+  # `.ci/run --all` draws new seeds for the random tests.
   test:
     uses: ./.github/workflows/ci.yml
     with:
       all: true
+      node: 24
+
+  # A separate job, because measuring slows the tests down. There is no threshold.
+  coverage:
+    runs-on: ubuntu-latest
+    timeout-minutes: 180
+    container:
+      image: node:24-bookworm
+      options: --privileged --init --shm-size 1g
+    steps:
+      - uses: actions/checkout@v5
+      - run: .ci/run coverage
+      - if: ${{ !cancelled() }}
+        uses: actions/upload-artifact@v4
+        with:
+          name: coverage
+          path: .cache/coverage/lcov.info
+          include-hidden-files: true

@@ -3,6 +3,9 @@ import { afterAll, vi } from 'vitest'
 import { failpoints } from '../../../packages/holdfast/src/api/testing/failpoints.ts'
 import { runFileCleanups } from './cleanups.ts'
 
+// For scripts/coverage.mjs. This process has already started, so only its children write their counters.
+if (process.env.HOLDFAST_TEST_COVERAGE) process.env.NODE_V8_COVERAGE = process.env.HOLDFAST_TEST_COVERAGE
+
 afterAll(async () => {
   // The next test file runs in this process too.
   failpoints.reset()
