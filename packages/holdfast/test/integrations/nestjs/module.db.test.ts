@@ -33,11 +33,21 @@ const provider = (provide: string, useFactory: (hf: Hf) => unknown): Provider =>
 const Billing = provider('billing', (hf) => ({ consumer: billing(hf) }))
 
 async function create(providers: Provider[], ...imports: DynamicModule[]) {
+  let isClosed = false
   const app = await NestFactory.createApplicationContext(
-    { module: class App {}, imports, providers },
+    {
+      module: class App {
+        onApplicationShutdown() {
+          isClosed = true
+        }
+      },
+      imports,
+      providers,
+    },
     { logger: false, abortOnError: false },
   )
-  onTestFinished(() => app.close())
+  // NestJS 11 runs the shutdown hooks again if an application is closed twice.
+  onTestFinished(() => (isClosed ? undefined : app.close()))
   return app
 }
 
