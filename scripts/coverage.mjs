@@ -11,10 +11,13 @@ import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, statSync, wri
 import { join } from 'node:path'
 import { buildIfStale, root, run, runOrExit } from './tool.mjs'
 
+const PROJECTS = ['quick', 'long']
 const SOURCES = 'packages/*/src/**/*.ts'
 const place = (...path) => join(root, '.cache/coverage', ...path)
 /** Has `FILE:LINE` for each line that a child process has run. */
 const ranInChildren = new Set()
+/** Maps each file to its lines of code, and each line to whether a worker of Vitest has run it. */
+const ranInWorkers = new Map()
 let hasFailed = false
 
 buildIfStale()
@@ -23,30 +26,41 @@ rmSync(join(root, 'dist/inputs.txt'))
 runOrExit('tsc', ['-p', 'packages/devtools/tsconfig.build.json', '--sourceMap', '--noCheck'])
 rmSync(place(), { recursive: true, force: true })
 mkdirSync(place('raw'), { recursive: true })
-const tests = spawn(
-  process.execPath,
-  [
-    'node_modules/vitest/vitest.mjs',
-    'run',
-    '--project=quick',
-    '--project=long',
-    ...process.argv.slice(2),
-    '--coverage.enabled',
-    '--coverage.reportOnFailure',
-    '--coverage.reporter=lcovonly',
-    `--coverage.include=${SOURCES}`,
-    '--coverage.exclude=**/studio/app/**',
-    `--coverage.reportsDirectory=${place('workers')}`,
-  ],
-  { cwd: root, env: { ...process.env, HOLDFAST_TEST_COVERAGE: place('raw') }, stdio: 'inherit' },
-)
 // Thousands of processes write megabytes each, so their files cannot wait for the end of the run.
 const timer = setInterval(() => collectChildren(Date.now() - 5_000), 60_000)
-const [status] = await once(tests, 'exit')
+// Each project starts and stops its own servers, so they cannot share one run.
+for (const project of PROJECTS) await test(project)
 clearInterval(timer)
 collectChildren(Number.POSITIVE_INFINITY)
 report()
-process.exitCode = status === 0 && !hasFailed ? 0 : 1
+process.exitCode = hasFailed ? 1 : 0
+
+async function test(project) {
+  const tests = spawn(
+    process.execPath,
+    [
+      'node_modules/vitest/vitest.mjs',
+      'run',
+      `--project=${project}`,
+      '--passWithNoTests',
+      ...process.argv.slice(2),
+      '--coverage.enabled',
+      '--coverage.reportOnFailure',
+      '--coverage.reporter=lcovonly',
+      `--coverage.include=${SOURCES}`,
+      '--coverage.exclude=**/studio/app/**',
+      `--coverage.reportsDirectory=${place(project)}`,
+    ],
+    { cwd: root, env: { ...process.env, HOLDFAST_TEST_COVERAGE: place('raw') }, stdio: 'inherit' },
+  )
+  const [status] = await once(tests, 'exit')
+  hasFailed ||= status !== 0
+  for (const { file, lines } of readLcov(project)) {
+    if (!ranInWorkers.has(file)) ranInWorkers.set(file, new Map())
+    const known = ranInWorkers.get(file)
+    for (const { line, hasRun } of lines) known.set(line, hasRun || known.get(line) === true)
+  }
+}
 
 /** Reads and deletes the files of the processes that have exited before `beforeMs`. */
 function collectChildren(beforeMs) {
@@ -67,10 +81,10 @@ function collectChildren(beforeMs) {
 function report() {
   const folders = {}
   const lcov = []
-  for (const { file, lines } of readLcov('workers')) {
+  for (const [file, lines] of ranInWorkers) {
     const folder = file.split('/').slice(1, -1).slice(0, 3).join('/')
     lcov.push(`SF:${file}`)
-    for (const { line, hasRun } of lines) {
+    for (const [line, hasRun] of lines) {
       const isCovered = hasRun || ranInChildren.has(`${file}:${line}`)
       folders[folder] ??= { lines: 0, covered: 0, 'only in child processes': 0 }
       folders[folder].lines += 1
