@@ -30,7 +30,7 @@ it.for([
   if (server === undefined) return skip(`${page} is not installed`)
   onTestFinished(() => server.kill())
   await followGuide({
-    page,
+    page: `brokers/${page}`,
     packages: ['libsql', 'zod', ...drivers],
     env: { [`${page.toUpperCase()}_URL`]: server.url },
   })

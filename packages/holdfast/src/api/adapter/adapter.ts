@@ -30,7 +30,7 @@ export type OpenTransaction<Tx> = (
   limits: { readonly timeoutMs: number; readonly isolation?: Isolation | undefined },
 ) => PromiseLike<unknown>
 
-/** Everything that Holdfast needs from a database library. See docs/reference/adapters.md. */
+/** Everything that Holdfast needs from a database library. See docs/reference/integrations/adapters.md. */
 export interface Adapter<Tx> {
   /** The library's name in error messages. */
   readonly name: string

@@ -5,5 +5,5 @@ import { describeKafka, hostOf } from './cluster.ts'
 await describeKafka('the guide', {}, ({ url }) => {
   const packages = ['libsql', 'zod', '@platformatic/kafka']
   it('prints the output that it shows', () =>
-    followGuide({ page: 'kafka', packages, env: { KAFKA_BROKERS: hostOf(url) } }))
+    followGuide({ page: 'brokers/kafka', packages, env: { KAFKA_BROKERS: hostOf(url) } }))
 })
