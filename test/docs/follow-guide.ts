@@ -27,7 +27,12 @@ export interface Guide {
 /** Replaces npx, which takes longer to start than most of the programs take to run. */
 const NPX = `npx() {
   program=$1; shift
-  if [ $program = tsx ]; then node --import tsx "$@"; else "${root}node_modules/.bin/$program" "$@"; fi
+  case $program in
+    tsx) node --import tsx "$@" ;;
+    # npm does not link this command in a fresh clone, because it is not built yet.
+    holdfast) node node_modules/holdfast/dist/cli/main.js "$@" ;;
+    *) "${root}node_modules/.bin/$program" "$@" ;;
+  esac
 }`
 
 export async function followGuide({ page, packages, env }: Guide): Promise<void> {
