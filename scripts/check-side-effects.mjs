@@ -30,7 +30,7 @@ const TIMING_FILES = {
   'store/postgres/postgres-urgent.ts': 'retries one connection, for which statements wait',
   'concurrency/lock/store/shared-renewals.ts': 'gathers the renewals of one statement',
   'store/notifications.ts': 'spaces the notifications of one burst of commits',
-  'messaging/queue/queue-loop.ts': 'retries one step, and stores acknowledgments meanwhile',
+  'messaging/queue/step-planner.ts': 'retries one step, while its loop stores acknowledgments',
   'concurrency/optimistic/merge.ts': 'retries one update',
   'concurrency/lock/acquire.ts': 'retries one acquire',
   'concurrency/lock/local-queue.ts': 'limits the wait of one acquire',
