@@ -149,10 +149,9 @@ it('commits on one node, stays right while rows move under load, and then says t
   const { out } = await configured('doctor')
   expect(out).toMatch(/work is no longer local: 2 of its 2 shards.*are on its own node/s)
   const ids = range(0, next + 2 * CUSTOMERS)
-  await Promise.all([
-    placeOrders(connect('pg'), ids),
-    query(url, `select rebalance_table_shards('${table}', rebalance_strategy => 'by_shard_count')`),
-  ])
+  const [, remedy = ''] = /Run: holdfast (store move \S+ --to \S+)/.exec(out) ?? []
+  await Promise.all([placeOrders(connect('pg'), ids), configured(...remedy.split(' '))])
+  expect((await configured('doctor')).out).not.toContain('no longer local')
   await expectOnce([url], table, ids)
 })
 
@@ -396,8 +395,6 @@ it('has room to grow fourfold, keeps shards with their stores in a drain, and na
       url,
       `select citus_set_node_property(nodename, nodeport, 'shouldhaveshards', ${does}) from pg_dist_node where nodeid = ${second.nodeid}`,
     )
-  await moveShards(table, first, second)
-  await rebalance()
   onTestFinished(async () => void (await takeShards(true)))
   await takeShards(false)
   await rebalance()
@@ -405,6 +402,21 @@ it('has room to grow fourfold, keeps shards with their stores in a drain, and na
   expect(out).not.toContain('no longer local')
   expect(out.match(/is drained.*\n.*/g)).toHaveLength(4)
   expect(out).toContain(`run: holdfast store move ${schema}_8 --to ${first.address}`)
+})
+
+it('moves no shard to the worker on which its store is open', async () => {
+  const { connect, configured, table, schema } = await startCluster()
+  await connect('pg').migrate()
+  await moveShards(table, first, second)
+  const { out } = await configured(...moveOf(`${schema}_1`, first))
+  expect.soft(out).toContain('left 2 shards on another node')
+  expect.soft(await customerOn(table, first)).toBeNull()
+  await moveShards(table, first, second)
+  await query(
+    url,
+    `select rebalance_table_shards('${table}', rebalance_strategy => 'holdfast', shard_transfer_mode => 'block_writes')`,
+  )
+  expect(await customerOn(table, first)).toBeNull()
 })
 
 it('names a worker without a store', async () => {

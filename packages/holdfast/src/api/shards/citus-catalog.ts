@@ -39,9 +39,13 @@ const CREATE_TABLES = [
   'end if',
 ]
 
-/** A shard that is colocated with a store's rows belongs on the store's worker. Any other shard can go anywhere. */
-const SHARD_ALLOWED = `select coalesce(bool_or(n.nodeid = node_id), true)
+/**
+ * A shard with a store's rows stays on the store's worker. If it has left, it can go anywhere but back: see
+ * move-store.ts. Any other shard can go anywhere.
+ */
+const SHARD_ALLOWED = `select coalesce(bool_or((n.nodeid = node_id) = (placed.groupid = r.groupid)), true)
   from pg_dist_shard shard join pg_dist_partition own using (logicalrelid)
+  join pg_dist_placement placed using (shardid)
   join pg_dist_partition keyed on keyed.colocationid = own.colocationid
   join holdfast_citus.stores s on to_regclass(s.distributed) = keyed.logicalrelid
   join holdfast_citus.ranges r on r.store = s.name and shard.shardminvalue::numeric between r.low and r.high

@@ -78,7 +78,7 @@ async function report(invocation: Invocation, request: MoveRequest): Promise<Rep
   const { name, to } = request
   const dryRun = hasFlag(invocation, 'dry-run')
   const move = new StoreMove(request)
-  const { warnings } = move
+  const { warnings, notes } = move
   try {
     const steps = await (dryRun ? move.preview() : move.run())
     const outcome = dryRun
@@ -87,10 +87,11 @@ async function report(invocation: Invocation, request: MoveRequest): Promise<Rep
     return {
       exitCode: warnings.length > 0 ? EXIT.problem : EXIT.ok,
       text: [
-        ...(steps.length > 0 ? outcome : [`the store "${name}" and its shards are on ${to} already`]),
+        ...(steps.length > 0 ? outcome : [`the store "${name}" is on ${to} already`]),
+        ...notes,
         ...warnings,
       ],
-      data: { store: name, to, steps, warnings, dryRun },
+      data: { store: name, to, steps, notes, warnings, dryRun },
     }
   } catch (thrown) {
     if (thrown instanceof CliError) throw thrown

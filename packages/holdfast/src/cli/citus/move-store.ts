@@ -10,6 +10,9 @@
  * Invariant: only the store that the coordinator names is ever unsealed, and the switch happens only while both are
  * sealed. So at most one accepts work, and it has all commits.
  *
+ * No shard moves to the worker on which its store is open. A statement that waits there for the shard already has its
+ * snapshot, which is older than the copied rows. So giving up a move leaves the shards where they are.
+ *
  * Every run begins with `settle` too. That finishes a move that was killed after its switch, and undoes one that was
  * killed before. An earlier copy is never reused, because the original may have accepted work since.
  *
@@ -30,6 +33,7 @@ import {
 import { FOLLOW_INTERVAL_MS } from '../../api/shards/store-set.ts'
 import { silentLog } from '../../core/diagnostics/log.ts'
 import { isHoldfastError } from '../../core/errors/errors.ts'
+import { plural } from '../../core/text/plural.ts'
 import { systemClock } from '../../core/time/clock.ts'
 import { dropSealed, isCopyComplete, readSeal, seal, unseal } from '../../store/migrations/seal.ts'
 import { literal } from '../../store/sql/literal.ts'
@@ -78,6 +82,8 @@ const RECOVERY_TIMEOUT_MS = 90_000
 export class StoreMove {
   /** Problems that remain although the move has succeeded. */
   readonly warnings: string[] = []
+  /** Facts for the operator that do not make the command fail. */
+  readonly notes: string[] = []
   readonly #request: MoveRequest
 
   constructor(request: MoveRequest) {
@@ -141,7 +147,13 @@ export class StoreMove {
   async #steps(plan: Plan): Promise<Step[]> {
     const { store, target, cluster } = plan
     const isThere = ({ group }: CitusShard) => group === target.group
-    const shards = store.shards.filter((shard) => !isThere(shard))
+    const remote = store.shards.filter((shard) => !isThere(shard))
+    const isOpenThere = store.group === target.group
+    const shards = isOpenThere ? [] : remote
+    if (isOpenThere && remote.length > 0)
+      this.notes.push(
+        `left ${plural(remote.length, 'shard')} on another node; for local work, move the store to another worker`,
+      )
     const anchor = cluster.anchors.some(isThere) ? undefined : spareAnchor(cluster)
     return [
       ...(anchor
@@ -154,7 +166,7 @@ export class StoreMove {
           `move shard ${i + 1} of ${shards.length} (${shard.id}), with its colocated shards`,
         ),
       ),
-      ...(store.group === target.group ? [] : await this.#storeSteps(plan)),
+      ...(isOpenThere ? [] : await this.#storeSteps(plan)),
     ]
   }
 

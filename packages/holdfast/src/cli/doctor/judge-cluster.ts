@@ -1,4 +1,10 @@
-import { type Address, type CitusStore, type Cluster, printAddress } from '../../api/shards/citus-catalog.ts'
+import {
+  type Address,
+  type CitusStore,
+  type CitusWorker,
+  type Cluster,
+  printAddress,
+} from '../../api/shards/citus-catalog.ts'
 import { planMoves } from '../citus/plan-moves.ts'
 import { type DoctorFinding, note, ok, problem, warning } from './finding.ts'
 
@@ -10,20 +16,27 @@ export function judgeCluster(cluster: Cluster, name: string): DoctorFinding[] {
     const found = `its move to ${printAddress(store.move.to)} is running, or was interrupted`
     return [problem('move', found, `finish it: ${moveCommand(store, store.move.to)}`)]
   }
-  return [judgeLocality(store), ...judgeSpread(cluster, store)]
+  return [judgeLocality(cluster, store), ...judgeSpread(cluster, store)]
 }
 
 function moveCommand({ name }: CitusStore, to: Address): string {
   return `holdfast store move ${name} --to ${printAddress(to)}`
 }
 
-function judgeLocality(store: CitusStore): DoctorFinding {
+function judgeLocality({ workers }: Cluster, store: CitusStore): DoctorFinding {
   const remote = store.shards.filter(({ group }) => group !== store.group).length
   if (remote === 0) return ok('locality', 'the rows of its keys are on its own node')
+  const shardsOn = ({ group }: CitusWorker) => store.shards.filter((shard) => shard.group === group).length
+  const [target] = workers
+    .filter(({ group, takesShards }) => takesShards && group !== store.group)
+    .sort((a, b) => shardsOn(b) - shardsOn(a))
+  const remedy = target
+    ? `Run: ${moveCommand(store, target)}`
+    : 'Stop your processes before you move them back to the store'
   return warning(
     'locality',
     `work is no longer local: ${remote} of its ${store.shards.length} shards are on another node`,
-    `their work stays correct, but needs two-phase commit. Rebalance with the strategy "holdfast", which returns them to the store`,
+    `their work stays correct, but needs two-phase commit. ${remedy}`,
   )
 }
 
