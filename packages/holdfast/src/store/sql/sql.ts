@@ -35,7 +35,9 @@ export class Sql {
 
   /** True if the fragment has no parameters. */
   get constant(): boolean {
-    this.#constant ??= this.parts.every((part) => part.kind !== 'value')
+    this.#constant ??=
+      this.template?.holes.every((hole) => isSql(hole) && hole.constant) ??
+      this.parts.every((part) => part.kind !== 'value')
     return this.#constant
   }
 }
@@ -75,19 +77,23 @@ function isValue(hole: SqlValue | Sql): hole is SqlValue {
   return !(hole instanceof Sql)
 }
 
-/** Flattens a template and its nested fragments into one list. */
-function partsOf({ strings, holes }: Template): SqlPart[] {
-  const parts: SqlPart[] = []
+/** Flattens a template and its nested fragments into one list, without a copy for each level. */
+function partsOf({ strings, holes }: Template, parts: SqlPart[] = []): SqlPart[] {
   const texts = textsOf(strings)
   for (let i = 0; i < texts.length; i++) {
     const text = texts[i]
     if (text !== undefined) parts.push(text)
     if (i >= holes.length) continue
     const hole = holes[i] as SqlValue | Sql
-    if (hole instanceof Sql) for (const part of hole.parts) parts.push(part)
+    if (hole instanceof Sql) append(hole, parts)
     else parts.push({ kind: 'value', value: hole })
   }
   return parts
+}
+
+function append(fragment: Sql, parts: SqlPart[]): void {
+  if (fragment.template !== undefined) partsOf(fragment.template, parts)
+  else for (const part of fragment.parts) parts.push(part)
 }
 
 /** Returns the literal parts of a template, cached per call site. Empty strings become undefined. */
@@ -134,7 +140,7 @@ sql.join = (fragments: readonly Sql[], separator = ', '): Sql => {
   const parts: SqlPart[] = []
   fragments.forEach((fragment, i) => {
     if (i > 0) parts.push(between)
-    for (const part of fragment.parts) parts.push(part)
+    append(fragment, parts)
   })
   return new Sql(parts)
 }

@@ -53,7 +53,7 @@ export function upsertCallsFrom(store: Store, from: Sql): Sql {
     where (current.stage, current.attempts, current.delivery_order) < (excluded.stage, excluded.attempts, excluded.delivery_order)`
 }
 
-const CALL_NAMES = sql.names(CALL)
+const CALL_NAMES = columnsOf(CALL, '')
 const CALL_COLUMNS = columnsOf(CALL)
 
 /** Records that the unfinished calls of these sagas may have taken effect. */
