@@ -40,6 +40,7 @@ it('the grants in rights.md are enough for everything except migrate', async () 
   await database.pool.query(
     'revoke create on schema public from public; create table mine (id text primary key)',
   )
+  await database.pool.query('revoke execute on all functions in schema holdfast from public')
   for (const block of sqlOf('reference/rights.md'))
     await database.pool.query(block.replaceAll('shop_app', role))
   await database.pool.query(`grant all on mine to ${role}`)
@@ -93,6 +94,9 @@ it('the grants in rights.md are enough for everything except migrate', async () 
     await expect(store.execute('create table not_mine (id int)')).rejects.toMatchObject({
       details: { sqlState: '42501' },
     })
+    await database.pool.query(`revoke execute on function holdfast.holdfast_queue_step from ${role}`)
+    const refused = await holdfast(['doctor', '--store', url.href, '--json'])
+    expect(refused.json().findings.filter(isBad)).toMatchObject([{ check: 'rights-holdfast_queue_step' }])
   } finally {
     await pool.end()
     await database.pool.query(`drop owned by ${role}; drop role ${role}`)
@@ -111,6 +115,17 @@ it('retire-holdfast.md leaves nothing behind on PostgreSQL', async () => {
   } finally {
     await client.end()
   }
+})
+
+it('retire-holdfast.md leaves nothing behind in a shared schema', async () => {
+  await using database = await freshPool()
+  expect((await holdfast(['migrate', '--store', database.url, '--schema', 'public'])).code).toBe(0)
+  for (const block of sqlOf('how-to/retire-holdfast.md').slice(1)) await database.pool.query(block)
+  const { rows } = await database.pool.query(
+    `select relname from pg_class where relname like '%holdfast%'
+    union select proname from pg_proc where proname like '%holdfast%'`,
+  )
+  expect(rows).toEqual([])
 })
 
 it('retire-holdfast.md leaves nothing behind on SQLite', async () => {

@@ -45,6 +45,7 @@ const HEALTHY: PostgresFacts = {
   tables: [TABLE],
   maySeeOthers: true,
   mayCreate: false,
+  forbiddenFunctions: [],
   superuser: false,
 }
 

@@ -29,6 +29,7 @@ export function judgePostgres(facts: PostgresFacts, plan: PoolPlan): DoctorFindi
     oldTransactions(facts),
     ...vacuum(facts),
     ...facts.tables.flatMap(table),
+    ...facts.forbiddenFunctions.map(forbiddenFunction),
     role(facts),
   ]
 }
@@ -222,6 +223,14 @@ function vacuum({ settings, tables }: PostgresFacts): DoctorFinding[] {
     ]
   }
   return [ok('autovacuum', 'autovacuum is on')]
+}
+
+function forbiddenFunction(name: string): DoctorFinding {
+  return problem(
+    `rights-${name}`,
+    `this role is not allowed to execute ${name}`,
+    `grant execute on function ${name} to the role (see docs/reference/rights.md)`,
+  )
 }
 
 function table({ name, unlogged, autovacuumOff, missingRights }: TableFacts): DoctorFinding[] {

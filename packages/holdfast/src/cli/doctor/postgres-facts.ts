@@ -12,6 +12,8 @@ export interface PostgresFacts {
   /** The age of the oldest transaction that a Holdfast coordinator has prepared. */
   readonly oldestOwnPreparedMs: number | undefined
   readonly tables: readonly TableFacts[]
+  /** The functions of Holdfast that this role cannot execute. */
+  readonly forbiddenFunctions: readonly string[]
   readonly maySeeOthers: boolean
   readonly mayCreate: boolean
   readonly superuser: boolean
@@ -86,7 +88,21 @@ export async function readPostgresFacts(store: Store): Promise<PostgresFacts> {
         order by c.relname`,
     [store.tableName(''), store.schema ?? null],
   )
-  return toFacts(settings, state[0] as StateRow, tables)
+  return toFacts(settings, state[0] as StateRow, tables, await readForbiddenFunctions(store))
+}
+
+/** A trigger runs without the right to execute its function. */
+async function readForbiddenFunctions(store: Store): Promise<string[]> {
+  const rows = await store.read<{ name: string }>(
+    `select p.proname::text as name
+       from pg_proc p join pg_namespace n on n.oid = p.pronamespace
+      where starts_with(p.proname, $1)
+        and case when $2::text is null then n.nspname = any(current_schemas(false)) else n.nspname = $2::text end
+        and p.prorettype <> 'trigger'::regtype and not has_function_privilege(p.oid, 'execute')
+      order by p.proname`,
+    [store.tableName(''), store.schema ?? null],
+  )
+  return rows.map(({ name }) => name)
 }
 
 interface SettingRow {
@@ -119,8 +135,10 @@ function toFacts(
   settings: readonly SettingRow[],
   state: StateRow,
   tables: readonly TableRow[],
+  forbiddenFunctions: readonly string[],
 ): PostgresFacts {
   return {
+    forbiddenFunctions,
     versionNumber: state.version_number,
     settings: Object.fromEntries(settings.map(({ name, setting }) => [name, setting])),
     inRecovery: state.in_recovery,
