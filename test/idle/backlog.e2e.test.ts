@@ -1,4 +1,5 @@
 /** Counts what a backlog of short jobs costs, and checks that its fast claim obeys the limits. */
+import { once } from 'node:events'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { freshDatabase } from '#support/postgres'
 import { until } from '#support/wait'
@@ -68,4 +69,24 @@ describe.each(['read committed', 'repeatable read'])('with the default isolation
     await until(() => done === 200)
     expect(mostInside).toBe(most)
   })
+})
+
+it('finds the jobs of other keys without reading the backlog of the only key that the statistics know', async () => {
+  const [HOT, OTHERS] = [5_000, 200]
+  await using process = new Process(await openDatabase())
+  const hf = process.open()
+  let done = 0
+  const job = hf.job('import', (n: number, { signal }) => (n < 0 ? once(signal, 'abort') : void done++), {
+    key: String,
+    concurrencyPerKey: 1,
+  })
+  await job.startMany(hf, Array(HOT).fill({ input: -1 }))
+  await process.pool.query('vacuum analyze holdfast.holdfast_saga')
+  await job.startMany(hf, itemsOf(OTHERS))
+  const worker = hf.worker([job])
+  await worker.start()
+  await until(() => done === OTHERS)
+  await worker.stop({ drainTimeoutMs: 0 })
+  const looked = "select sum(idx_tup_read) from pg_stat_user_indexes where relname = 'holdfast_saga'"
+  expect(await process.statistic(looked)).toBeLessThan((HOT * OTHERS) / 4)
 })

@@ -850,132 +850,132 @@ INSERT INTO holdfast.holdfast_consumer VALUES
 	('tickets', 'kitchen', 'kitchen', 0, NULL, NULL),
 	('replies', 'sagas', 'sagas', 0, NULL, NULL);
 INSERT INTO holdfast.holdfast_dead_letter VALUES
-	('ce77b33d-4d40-4f84-a9f8-69040af59c3f', 'inbox/billing', 7, 1, 0, NULL, 0, 1798511189373, 1798511188018, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+	('983b5309-70d8-495b-b89e-b3454a43e8d7', 'inbox/billing', 7, 1, 0, NULL, 0, 1798515802880, 1798515798087, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 INSERT INTO holdfast.holdfast_fence VALUES
-	('import', 1798511189905000, 'host:25037:8:bdda5044-0569/1');
+	('import', 1798515805064000, 'host:15400:8:cf648fe0-38fd/1');
 INSERT INTO holdfast.holdfast_heartbeat VALUES
-	('1ba89afe-d111-4cee-b024-eb50edd013c1', 1, 1798511197349, 10000),
-	('268f248b-1824-4581-ae7e-53c2564a9ba8', 4, 1798511198339, 10000),
-	('a7b3e97e-ba61-4405-a602-a679f781691d', 4, 1798511200002, 10000);
+	('c1ada063-636d-4ddf-9fbe-99580274ddb5', 1, 1798515806568, 10000),
+	('849b94d6-7d63-4568-a406-d50fb09480e0', 6, 1798515813890, 10000),
+	('a4372ba4-2599-42ec-93b0-eb485d3405cd', 4, 1798515815857, 10000);
 INSERT INTO holdfast.holdfast_history VALUES
-	(146, 29975186, 0, 0, 0);
+	(223, 29975263, 0, 0, 0);
 INSERT INTO holdfast.holdfast_id_counter VALUES
 	('ids', 1, 4096);
 INSERT INTO holdfast.holdfast_idempotency_record VALUES
-	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798511187937, 315360000000),
-	('inbox/kitchen', 'asking~2rk41r6nr9/cook:do', 'tickets', 1, NULL, 1798511189275, 604800000),
-	('inbox/billing', 'handled', 'orders', 1, NULL, 1798511189276, 315360000000),
-	('participant/messages', 'asking~2rk41r6nr9', '', 0, NULL, 1798511189280, 315360000000),
-	('participant/messages', 'asking~2rk41r6nr9', 'cook/do', 0, NULL, 1798511189280, 315360000000),
-	('inbox/kitchen', 'cancelled~w8qdqy2ti/cook:do', 'tickets', 1, NULL, 1798511189302, 604800000),
-	('participant/messages', 'cancelled~w8qdqy2ti', '', 0, NULL, 1798511189316, 315360000000),
-	('participant/messages', 'cancelled~w8qdqy2ti', 'cook/do', 0, NULL, 1798511189316, 315360000000),
-	('inbox/billing', 'dead', 'orders', 1, NULL, 1798511189371, 315360000000);
+	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798515797912, 315360000000),
+	('inbox/billing', 'handled', 'orders', 1, NULL, 1798515802472, 315360000000),
+	('inbox/kitchen', 'asking~66w2ll1fg/cook:do', 'tickets', 1, NULL, 1798515802620, 604800000),
+	('participant/messages', 'asking~66w2ll1fg', '', 0, NULL, 1798515802670, 315360000000),
+	('participant/messages', 'asking~66w2ll1fg', 'cook/do', 0, NULL, 1798515802670, 315360000000),
+	('inbox/kitchen', 'cancelled~2fw53fodgy/cook:do', 'tickets', 1, NULL, 1798515802698, 604800000),
+	('participant/messages', 'cancelled~2fw53fodgy', '', 0, NULL, 1798515802732, 315360000000),
+	('participant/messages', 'cancelled~2fw53fodgy', 'cook/do', 0, NULL, 1798515802732, 315360000000),
+	('inbox/billing', 'dead', 'orders', 1, NULL, 1798515802758, 315360000000);
 INSERT INTO holdfast.holdfast_inbox_parked VALUES
-	('inbox/billing', 'orders', 1, 'key parked', 1798511188532001, 2, 1798511188252, 1798556914470, '1798511188021', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
-	('inbox/billing', 'orders', 1, 'key parked', 1798511188532002, 1, 1798511188252, 1798511189351, '1798511188023', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
+	('inbox/billing', 'orders', 1, 'key parked', 1798515800367001, 2, 1798515798816, 1798568352482, '1798515798097', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
+	('inbox/billing', 'orders', 1, 'key parked', 1798515800367002, 1, 1798515798816, 1798515803026, '1798515798135', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
 INSERT INTO holdfast.holdfast_inbox_session VALUES
-	('inbox/billing/orders', 0, 'host:25037:11:bdda5044-0569'),
-	('inbox/billing/orders', 1, 'host:25037:11:bdda5044-0569'),
-	('inbox/billing/orders', 7, 'host:25037:11:bdda5044-0569'),
-	('inbox/billing/orders', 5, 'host:25037:11:bdda5044-0569'),
-	('inbox/billing/orders', 6, 'host:25037:11:bdda5044-0569'),
-	('inbox/billing/orders', 2, 'host:25037:11:bdda5044-0569'),
-	('inbox/billing/orders', 4, 'host:25037:11:bdda5044-0569'),
-	('inbox/billing/orders', 3, 'host:25037:11:bdda5044-0569'),
-	('inbox/sagas/replies', 1, 'host:25037:13:bdda5044-0569'),
-	('inbox/sagas/replies', 3, 'host:25037:13:bdda5044-0569'),
-	('inbox/sagas/replies', 0, 'host:25037:13:bdda5044-0569'),
-	('inbox/sagas/replies', 2, 'host:25037:13:bdda5044-0569'),
-	('inbox/sagas/replies', 4, 'host:25037:13:bdda5044-0569'),
-	('inbox/sagas/replies', 5, 'host:25037:13:bdda5044-0569'),
-	('inbox/sagas/replies', 6, 'host:25037:13:bdda5044-0569'),
-	('inbox/sagas/replies', 7, 'host:25037:13:bdda5044-0569'),
-	('inbox/kitchen/tickets', 0, 'host:25037:12:bdda5044-0569'),
-	('inbox/kitchen/tickets', 1, 'host:25037:12:bdda5044-0569'),
-	('inbox/kitchen/tickets', 2, 'host:25037:12:bdda5044-0569'),
-	('inbox/kitchen/tickets', 3, 'host:25037:12:bdda5044-0569'),
-	('inbox/kitchen/tickets', 4, 'host:25037:12:bdda5044-0569'),
-	('inbox/kitchen/tickets', 5, 'host:25037:12:bdda5044-0569'),
-	('inbox/kitchen/tickets', 6, 'host:25037:12:bdda5044-0569'),
-	('inbox/kitchen/tickets', 7, 'host:25037:12:bdda5044-0569');
+	('inbox/kitchen/tickets', 1, 'host:15400:12:cf648fe0-38fd'),
+	('inbox/kitchen/tickets', 7, 'host:15400:12:cf648fe0-38fd'),
+	('inbox/kitchen/tickets', 0, 'host:15400:12:cf648fe0-38fd'),
+	('inbox/kitchen/tickets', 2, 'host:15400:12:cf648fe0-38fd'),
+	('inbox/kitchen/tickets', 3, 'host:15400:12:cf648fe0-38fd'),
+	('inbox/kitchen/tickets', 5, 'host:15400:12:cf648fe0-38fd'),
+	('inbox/kitchen/tickets', 6, 'host:15400:12:cf648fe0-38fd'),
+	('inbox/kitchen/tickets', 4, 'host:15400:12:cf648fe0-38fd'),
+	('inbox/billing/orders', 0, 'host:15400:11:cf648fe0-38fd'),
+	('inbox/billing/orders', 1, 'host:15400:11:cf648fe0-38fd'),
+	('inbox/billing/orders', 2, 'host:15400:11:cf648fe0-38fd'),
+	('inbox/billing/orders', 3, 'host:15400:11:cf648fe0-38fd'),
+	('inbox/billing/orders', 5, 'host:15400:11:cf648fe0-38fd'),
+	('inbox/billing/orders', 6, 'host:15400:11:cf648fe0-38fd'),
+	('inbox/billing/orders', 4, 'host:15400:11:cf648fe0-38fd'),
+	('inbox/billing/orders', 7, 'host:15400:11:cf648fe0-38fd'),
+	('inbox/sagas/replies', 0, 'host:15400:13:cf648fe0-38fd'),
+	('inbox/sagas/replies', 1, 'host:15400:13:cf648fe0-38fd'),
+	('inbox/sagas/replies', 3, 'host:15400:13:cf648fe0-38fd'),
+	('inbox/sagas/replies', 2, 'host:15400:13:cf648fe0-38fd'),
+	('inbox/sagas/replies', 4, 'host:15400:13:cf648fe0-38fd'),
+	('inbox/sagas/replies', 5, 'host:15400:13:cf648fe0-38fd'),
+	('inbox/sagas/replies', 6, 'host:15400:13:cf648fe0-38fd'),
+	('inbox/sagas/replies', 7, 'host:15400:13:cf648fe0-38fd');
 INSERT INTO holdfast.holdfast_lease VALUES
-	('drained', 'inbox/mail/orders', 'drain', 1, 1798511187810, 600000, NULL),
-	('drained', 'outbox/default', 'drain', 1, 1798511187810, 600000, NULL),
-	('inbox/mail/orders', '0', 'host:25037:2:bdda5044-0569', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '2', 'host:25037:2:bdda5044-0569', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '5', 'host:25037:2:bdda5044-0569', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '1', 'host:25037:2:bdda5044-0569', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '4', 'host:25037:2:bdda5044-0569', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '6', 'host:25037:2:bdda5044-0569', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '3', 'host:25037:2:bdda5044-0569', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '7', 'host:25037:2:bdda5044-0569', 1, 0, 10000, NULL),
-	('drained', 'inbox/billing/orders', 'drain', 1, 1798511189510, 600000, NULL),
-	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798511189510, 600000, NULL),
-	('drained', 'inbox/sagas/replies', 'drain', 1, 1798511189511, 600000, NULL),
-	('drained', 'saga/checkout', 'drain', 1, 1798511189511, 600000, NULL),
-	('drained', 'saga/child', 'drain', 1, 1798511189511, 600000, NULL),
-	('inbox/billing/orders', '0', 'host:25037:11:bdda5044-0569', 2, 1798511200037, 10000, NULL),
-	('inbox/billing/orders', '1', 'host:25037:11:bdda5044-0569', 2, 1798511200037, 10000, NULL),
-	('inbox/billing/orders', '2', 'host:25037:11:bdda5044-0569', 2, 1798511200037, 10000, NULL),
-	('inbox/billing/orders', '3', 'host:25037:11:bdda5044-0569', 2, 1798511200037, 10000, NULL),
-	('inbox/billing/orders', '4', 'host:25037:11:bdda5044-0569', 2, 1798511200037, 10000, NULL),
-	('inbox/billing/orders', '5', 'host:25037:11:bdda5044-0569', 2, 1798511200037, 10000, NULL),
-	('inbox/billing/orders', '6', 'host:25037:11:bdda5044-0569', 2, 1798511200037, 10000, NULL),
-	('inbox/billing/orders', '7', 'host:25037:11:bdda5044-0569', 2, 1798511200037, 10000, NULL),
-	('inbox/kitchen/tickets', '0', 'host:25037:12:bdda5044-0569', 2, 1798511200070, 10000, NULL),
-	('inbox/kitchen/tickets', '1', 'host:25037:12:bdda5044-0569', 2, 1798511200070, 10000, NULL),
-	('inbox/kitchen/tickets', '2', 'host:25037:12:bdda5044-0569', 2, 1798511200070, 10000, NULL),
-	('inbox/sagas/replies', '0', 'host:25037:13:bdda5044-0569', 2, 1798511200071, 10000, NULL),
-	('inbox/sagas/replies', '1', 'host:25037:13:bdda5044-0569', 2, 1798511200071, 10000, NULL),
-	('inbox/sagas/replies', '2', 'host:25037:13:bdda5044-0569', 2, 1798511200071, 10000, NULL),
-	('inbox/sagas/replies', '3', 'host:25037:13:bdda5044-0569', 2, 1798511200071, 10000, NULL),
-	('inbox/sagas/replies', '4', 'host:25037:13:bdda5044-0569', 2, 1798511200071, 10000, NULL),
-	('inbox/sagas/replies', '5', 'host:25037:13:bdda5044-0569', 2, 1798511200071, 10000, NULL),
-	('inbox/sagas/replies', '6', 'host:25037:13:bdda5044-0569', 2, 1798511200071, 10000, NULL),
-	('inbox/sagas/replies', '7', 'host:25037:13:bdda5044-0569', 2, 1798511200071, 10000, NULL),
-	('inbox/kitchen/tickets', '3', 'host:25037:12:bdda5044-0569', 2, 1798511200070, 10000, NULL),
-	('inbox/kitchen/tickets', '4', 'host:25037:12:bdda5044-0569', 2, 1798511200070, 10000, NULL),
-	('inbox/kitchen/tickets', '5', 'host:25037:12:bdda5044-0569', 2, 1798511200070, 10000, NULL),
-	('inbox/kitchen/tickets', '6', 'host:25037:12:bdda5044-0569', 2, 1798511200070, 10000, NULL),
-	('inbox/kitchen/tickets', '7', 'host:25037:12:bdda5044-0569', 2, 1798511200070, 10000, NULL),
-	('drained', 'saga/index', 'drain', 1, 1798511189511, 600000, NULL),
-	('drained', 'saga/report', 'drain', 1, 1798511189511, 600000, NULL),
-	('drained', 'schedule/report', 'drain', 1, 1798511189511, 600000, NULL),
-	('outbox/default/members', 'host:25037:10:bdda5044-0569', 'host:25037:10:bdda5044-0569', 1, 1798511199987, 10000, NULL),
-	('saga-runners/members', 'host:25037:9:bdda5044-0569', 'host:25037:9:bdda5044-0569', 1, 1798511199994, 10000, NULL),
-	('outbox/default', 'mover', 'host:25037:10:bdda5044-0569', 1, 1798511200026, 10000, NULL),
-	('inbox/billing/orders/members', 'host:25037:11:bdda5044-0569', 'host:25037:11:bdda5044-0569', 1, 1798511200007, 10000, NULL),
-	('inbox/kitchen/tickets/members', 'host:25037:12:bdda5044-0569', 'host:25037:12:bdda5044-0569', 1, 1798511200024, 10000, NULL),
-	('inbox/sagas/replies/members', 'host:25037:13:bdda5044-0569', 'host:25037:13:bdda5044-0569', 1, 1798511200033, 10000, NULL);
+	('drained', 'inbox/mail/orders', 'drain', 1, 1798515797623, 600000, NULL),
+	('drained', 'outbox/default', 'drain', 1, 1798515797623, 600000, NULL),
+	('inbox/mail/orders', '0', 'host:15400:2:cf648fe0-38fd', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '2', 'host:15400:2:cf648fe0-38fd', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '1', 'host:15400:2:cf648fe0-38fd', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '3', 'host:15400:2:cf648fe0-38fd', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '4', 'host:15400:2:cf648fe0-38fd', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '5', 'host:15400:2:cf648fe0-38fd', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '7', 'host:15400:2:cf648fe0-38fd', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '6', 'host:15400:2:cf648fe0-38fd', 1, 0, 10000, NULL),
+	('inbox/kitchen/tickets', '0', 'host:15400:12:cf648fe0-38fd', 2, 1798515816084, 10000, NULL),
+	('inbox/kitchen/tickets', '1', 'host:15400:12:cf648fe0-38fd', 2, 1798515816084, 10000, NULL),
+	('inbox/kitchen/tickets', '2', 'host:15400:12:cf648fe0-38fd', 2, 1798515816084, 10000, NULL),
+	('inbox/billing/orders', '0', 'host:15400:11:cf648fe0-38fd', 2, 1798515816088, 10000, NULL),
+	('inbox/billing/orders', '1', 'host:15400:11:cf648fe0-38fd', 2, 1798515816088, 10000, NULL),
+	('inbox/billing/orders', '2', 'host:15400:11:cf648fe0-38fd', 2, 1798515816088, 10000, NULL),
+	('inbox/billing/orders', '3', 'host:15400:11:cf648fe0-38fd', 2, 1798515816088, 10000, NULL),
+	('inbox/billing/orders', '4', 'host:15400:11:cf648fe0-38fd', 2, 1798515816088, 10000, NULL),
+	('inbox/billing/orders', '5', 'host:15400:11:cf648fe0-38fd', 2, 1798515816088, 10000, NULL),
+	('inbox/billing/orders', '6', 'host:15400:11:cf648fe0-38fd', 2, 1798515816088, 10000, NULL),
+	('inbox/billing/orders', '7', 'host:15400:11:cf648fe0-38fd', 2, 1798515816088, 10000, NULL),
+	('inbox/sagas/replies', '0', 'host:15400:13:cf648fe0-38fd', 2, 1798515816127, 10000, NULL),
+	('inbox/sagas/replies', '1', 'host:15400:13:cf648fe0-38fd', 2, 1798515816127, 10000, NULL),
+	('inbox/sagas/replies', '2', 'host:15400:13:cf648fe0-38fd', 2, 1798515816127, 10000, NULL),
+	('inbox/sagas/replies', '3', 'host:15400:13:cf648fe0-38fd', 2, 1798515816127, 10000, NULL),
+	('inbox/sagas/replies', '4', 'host:15400:13:cf648fe0-38fd', 2, 1798515816127, 10000, NULL),
+	('inbox/sagas/replies', '5', 'host:15400:13:cf648fe0-38fd', 2, 1798515816127, 10000, NULL),
+	('inbox/sagas/replies', '6', 'host:15400:13:cf648fe0-38fd', 2, 1798515816127, 10000, NULL),
+	('inbox/sagas/replies', '7', 'host:15400:13:cf648fe0-38fd', 2, 1798515816127, 10000, NULL),
+	('inbox/kitchen/tickets', '3', 'host:15400:12:cf648fe0-38fd', 2, 1798515816084, 10000, NULL),
+	('inbox/kitchen/tickets', '4', 'host:15400:12:cf648fe0-38fd', 2, 1798515816084, 10000, NULL),
+	('inbox/kitchen/tickets', '5', 'host:15400:12:cf648fe0-38fd', 2, 1798515816084, 10000, NULL),
+	('inbox/kitchen/tickets', '6', 'host:15400:12:cf648fe0-38fd', 2, 1798515816084, 10000, NULL),
+	('inbox/kitchen/tickets', '7', 'host:15400:12:cf648fe0-38fd', 2, 1798515816084, 10000, NULL),
+	('drained', 'inbox/billing/orders', 'drain', 1, 1798515803251, 600000, NULL),
+	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798515803251, 600000, NULL),
+	('drained', 'inbox/sagas/replies', 'drain', 1, 1798515803251, 600000, NULL),
+	('drained', 'saga/checkout', 'drain', 1, 1798515803251, 600000, NULL),
+	('drained', 'saga/child', 'drain', 1, 1798515803251, 600000, NULL),
+	('drained', 'saga/index', 'drain', 1, 1798515803251, 600000, NULL),
+	('drained', 'saga/report', 'drain', 1, 1798515803251, 600000, NULL),
+	('drained', 'schedule/report', 'drain', 1, 1798515803251, 600000, NULL),
+	('saga-runners/members', 'host:15400:9:cf648fe0-38fd', 'host:15400:9:cf648fe0-38fd', 1, 1798515815861, 10000, 'a4372ba4-2599-42ec-93b0-eb485d3405cd'),
+	('outbox/default/members', 'host:15400:10:cf648fe0-38fd', 'host:15400:10:cf648fe0-38fd', 1, 1798515815722, 10000, NULL),
+	('inbox/billing/orders/members', 'host:15400:11:cf648fe0-38fd', 'host:15400:11:cf648fe0-38fd', 1, 1798515815857, 10000, NULL),
+	('inbox/kitchen/tickets/members', 'host:15400:12:cf648fe0-38fd', 'host:15400:12:cf648fe0-38fd', 1, 1798515815871, 10000, NULL),
+	('outbox/default', 'mover', 'host:15400:10:cf648fe0-38fd', 1, 1798515815901, 10000, NULL),
+	('inbox/sagas/replies/members', 'host:15400:13:cf648fe0-38fd', 'host:15400:13:cf648fe0-38fd', 1, 1798515815946, 10000, NULL);
 INSERT INTO holdfast.holdfast_lock VALUES
-	('import', 1798511189905000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:25037:8:bdda5044-0569/1", "leftMs": 5000}]', 1798511189905);
+	('import', 1798515806783000, '[{"mode": "exclusive", "ageMs": 1719, "limit": 1, "behind": 1719000, "holder": "host:15400:8:cf648fe0-38fd/1", "leftMs": 5000}]', 1798515806783);
 INSERT INTO holdfast.holdfast_outbox VALUES
-	('replica', 6, 0, 7, 1798511190387, NULL, '6a166dec-886a-419c-a567-be1f360df141', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2bf9ee153-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798511190354001]],"alive":[["berlin",1798511190354001,{"at":"01a2bf9ee153-0000-berlin","value":"soup"}]]}}', NULL),
-	('default', 9, 1, 8, 1798511190388, NULL, 'c2738d94-f13d-4669-a529-b2179e38acc9', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
+	('replica', 6, 0, 7, 1798515807271, NULL, '610e0778-ad72-48b8-8270-0fee90c73a92', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2bfe553c1-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798515807142001]],"alive":[["berlin",1798515807142001,{"at":"01a2bfe553c1-0000-berlin","value":"soup"}]]}}', NULL),
+	('default', 9, 1, 8, 1798515807293, NULL, 'ab8d7d3b-537f-406b-a6fb-c2663e80a8a3', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_outbox_floor VALUES
-	('default', 2, '1798511186.74031 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
+	('default', 3, '1798515795.14009 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
 INSERT INTO holdfast.holdfast_outbox_later VALUES
-	(1, 'default', 13, 1798597588027, 1798511188027, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
+	(1, 'default', 13, 1798602198137, 1798515798137, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_queue_group VALUES
-	(139988985891236, 'orders', 'mail', 8),
-	(7544451160411, 'orders', 'billing', 8),
-	(128851176411548, 'tickets', 'kitchen', 8),
-	(40933879944302, 'replies', 'sagas', 8);
+	(9224901330357, 'orders', 'mail', 8),
+	(137857132075761, 'orders', 'billing', 8),
+	(112556595319777, 'tickets', 'kitchen', 8),
+	(18981604427841, 'replies', 'sagas', 8);
 INSERT INTO holdfast.holdfast_queue_head VALUES
 	(1, 6, NULL);
 INSERT INTO holdfast.holdfast_queue_message VALUES
-	(0, 1798511187999, 1798511188252, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
-	(1, 1798511188018, 1798511188252, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
-	(2, 1798511188021, 1798511188252, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
-	(3, 1798511188023, 1798511188252, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
-	(4, 1798511189041, 1798511189164, 15, 0, 'tickets', 'cancelled~w8qdqy2ti/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~w8qdqy2ti","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
-	(5, 1798511189042, 1798511189164, 11, 0, 'tickets', 'asking~2rk41r6nr9/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~2rk41r6nr9","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+	(0, 1798515798034, 1798515798816, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
+	(1, 1798515798087, 1798515798816, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
+	(2, 1798515798097, 1798515798816, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
+	(3, 1798515798135, 1798515798816, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
+	(4, 1798515800921, 1798515801285, 11, 0, 'tickets', 'asking~66w2ll1fg/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~66w2ll1fg","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
+	(5, 1798515800921, 1798515801285, 15, 0, 'tickets', 'cancelled~2fw53fodgy/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~2fw53fodgy","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 INSERT INTO holdfast.holdfast_queue_pending VALUES
-	(139988985891236, 0, 1798511188252, 5),
-	(139988985891236, 1, 1798511188252, 7),
-	(139988985891236, 2, 1798511188252, 1),
-	(139988985891236, 3, 1798511188252, 1);
+	(9224901330357, 0, 1798515798816, 5),
+	(9224901330357, 1, 1798515798816, 7),
+	(9224901330357, 2, 1798515798816, 1),
+	(9224901330357, 3, 1798515798816, 1);
 INSERT INTO holdfast.holdfast_queue_topic VALUES
 	('orders', 0, 0),
 	('tickets', 0, 0),
@@ -983,77 +983,77 @@ INSERT INTO holdfast.holdfast_queue_topic VALUES
 INSERT INTO holdfast.holdfast_replica_member VALUES
 	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_replica_record VALUES
-	('cart', 'ada', '[["berlin",1798511190354001]]', '[["berlin",1798511190354001,{"at":"01a2bf9ee153-0000-berlin","value":"soup"}]]', 0, 20686664205384, 24183917532175, 1798511190357, 0);
+	('cart', 'ada', '[["berlin",1798515807142001]]', '[["berlin",1798515807142001,{"at":"01a2bfe553c1-0000-berlin","value":"soup"}]]', 0, 20686664205384, 20707663355356, 1798515807172, 0);
 INSERT INTO holdfast.holdfast_saga VALUES
-	(211956465825531, 1798511188084, NULL, NULL, NULL, 315360000000, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798597588084, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(89497775434332, 1798511188111, NULL, NULL, NULL, 2592000000, 0, 0, '37c51ab9-cf89-44b3-a44d-57cafdff5271', 'index', NULL, NULL, 'page', '', 'page', NULL, NULL, 'hBSe1SrjMv-5LVbU', '"last"', NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798597588118, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(98375919706068, 1798511188060, NULL, NULL, NULL, 315360000000, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:25037:3:bdda5044-0569', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(78084983403584, 1798511188045, NULL, NULL, NULL, 315360000000, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798597588817, 1, 'host:25037:3:bdda5044-0569', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(198340704560420, 1798511188054, NULL, NULL, NULL, 315360000000, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:25037:3:bdda5044-0569', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(154547895959220, 1798511188049, NULL, NULL, NULL, 315360000000, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:25037:3:bdda5044-0569', NULL, NULL, 'running', NULL, 'saga "parent/child"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(90959858012358, 1798511188065, NULL, NULL, NULL, 315360000000, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:25037:3:bdda5044-0569', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(280865977375941, 1798511188064, NULL, NULL, NULL, 315360000000, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:25037:3:bdda5044-0569', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(129275396568072, 1798511188826, NULL, 154547895959220, NULL, 315360000000, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, NULL, NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798597589184, 1, 'host:25037:3:bdda5044-0569', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(268262842531723, 1798511188037, NULL, NULL, NULL, 315360000000, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:25037:3:bdda5044-0569', NULL, 1798511189281, 'completed', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(256203171892939, 1798511188077, NULL, NULL, NULL, 315360000000, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:25037:3:bdda5044-0569', NULL, NULL, 'stuck', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(133178337983327, 1798511188069, NULL, NULL, NULL, 315360000000, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798595202798, 2, 'host:25037:9:bdda5044-0569', NULL, NULL, 'running', NULL, 'retry of do "charge"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(44008153463379, 1798511188074, NULL, NULL, NULL, 315360000000, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798583121178, 2, 'host:25037:9:bdda5044-0569', NULL, NULL, 'compensating', NULL, 'retry of compensate "reserve"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(25422222917699, 1798511190345, NULL, NULL, NULL, 315360000000, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798511190345, 1, 'host:25037:9:bdda5044-0569', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(109798576618900, 1798511190369, NULL, NULL, NULL, 315360000000, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798511190369, 1, 'host:25037:9:bdda5044-0569', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT);
+	(252594115760597, 1798515798429, NULL, NULL, NULL, 315360000000, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798602198429, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(18268364002165, 1798515798472, NULL, NULL, NULL, 2592000000, 0, 0, 'c844ce28-a31d-4080-bd46-de66772e3655', 'index', NULL, NULL, 'page', '', 'page', NULL, NULL, 'hBSe1SrjMv-5LVbU', '"last"', NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798602198507, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(56709595850249, 1798515798251, NULL, NULL, NULL, 315360000000, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:15400:3:cf648fe0-38fd', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(188786109600467, 1798515798204, NULL, NULL, NULL, 315360000000, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798602200183, 1, 'host:15400:3:cf648fe0-38fd', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(209371066685596, 1798515798236, NULL, NULL, NULL, 315360000000, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:15400:3:cf648fe0-38fd', NULL, NULL, 'running', NULL, 'saga "parent/child"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(36106181138723, 1798515798267, NULL, NULL, NULL, 315360000000, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:15400:3:cf648fe0-38fd', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(17466658649980, 1798515798293, NULL, NULL, NULL, 315360000000, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:15400:3:cf648fe0-38fd', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(247955306841394, 1798515798312, NULL, NULL, NULL, 315360000000, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:15400:3:cf648fe0-38fd', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(133674871592165, 1798515798185, NULL, NULL, NULL, 315360000000, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:15400:3:cf648fe0-38fd', NULL, 1798515802176, 'completed', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(229990212359569, 1798515800327, NULL, 209371066685596, NULL, 315360000000, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, NULL, NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798602202130, 1, 'host:15400:3:cf648fe0-38fd', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(82993384615089, 1798515798389, NULL, NULL, NULL, 315360000000, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:15400:3:cf648fe0-38fd', NULL, NULL, 'stuck', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(186928012573189, 1798515798345, NULL, NULL, NULL, 315360000000, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798579874344, 2, 'host:15400:9:cf648fe0-38fd', NULL, NULL, 'running', NULL, 'retry of do "charge"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(247488566701961, 1798515798387, NULL, NULL, NULL, 315360000000, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798559105983, 2, 'host:15400:9:cf648fe0-38fd', NULL, NULL, 'compensating', NULL, 'retry of compensate "reserve"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(180203745567577, 1798515807078, NULL, NULL, NULL, 315360000000, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798515807078, 1, 'host:15400:9:cf648fe0-38fd', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(27752305266343, 1798515807213, NULL, NULL, NULL, 315360000000, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798515807213, 1, 'host:15400:9:cf648fe0-38fd', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT);
 INSERT INTO holdfast.holdfast_saga_call VALUES
-	(268262842531723, 1798511188482, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798511188728, NULL),
-	(78084983403584, 1798511188482, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798511188755, NULL),
-	(154547895959220, 1798511188482, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798511188770, NULL),
-	(198340704560420, 1798511188482, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798511188779, NULL),
-	(268262842531723, 1798511188745, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798511188798, NULL),
-	(98375919706068, 1798511188483, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798511188807, NULL),
-	(78084983403584, 1798511188788, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798511188816, NULL),
-	(154547895959220, 1798511188797, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798511188816, NULL),
-	(198340704560420, 1798511188810, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798511188822, NULL),
-	(78084983403584, 1798511188817, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798597588817, 1798511188817, NULL),
-	(154547895959220, 1798511188817, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(280865977375941, 1798511188483, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798511188859, NULL),
-	(98375919706068, 1798511188837, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798511188865, NULL),
-	(90959858012358, 1798511188483, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798511188933, NULL),
-	(90959858012358, 1798511188973, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798511189013, NULL),
-	(280865977375941, 1798511188913, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798511189023, NULL),
-	(90959858012358, 1798511189014, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL),
-	(280865977375941, 1798511189024, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL),
-	(133178337983327, 1798511188483, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798511189048, NULL),
-	(129275396568072, 1798511189184, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798597589184, 1798511189184, NULL),
-	(44008153463379, 1798511189220, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798511189231, NULL),
-	(44008153463379, 1798511189232, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798511189232, NULL),
-	(256203171892939, 1798511189276, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798511189282, NULL),
-	(256203171892939, 1798511189290, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798511189290, NULL),
-	(133178337983327, 1798511189060, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798511189164}', 1798595202798, NULL, NULL),
-	(256203171892939, 1798511188483, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798511189267, NULL),
-	(44008153463379, 1798511188483, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798511189315}', 1798583121178, 1798511189210, NULL),
-	(25422222917699, 1798511190346, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798511190308, NULL),
-	(25422222917699, 1798511190317, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(268262842531723, 1798511188798, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, 1798511189276, NULL);
+	(133674871592165, 1798515799854, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798515800012, NULL),
+	(188786109600467, 1798515799854, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798515800029, NULL),
+	(209371066685596, 1798515799854, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798515800030, NULL),
+	(56709595850249, 1798515799854, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798515800051, NULL),
+	(133674871592165, 1798515800114, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798515800182, NULL),
+	(188786109600467, 1798515800116, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798515800182, NULL),
+	(209371066685596, 1798515800117, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798515800182, NULL),
+	(188786109600467, 1798515800183, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798602200183, 1798515800183, NULL),
+	(209371066685596, 1798515800184, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(56709595850249, 1798515800131, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798515800267, NULL),
+	(36106181138723, 1798515799854, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798515800461, NULL),
+	(17466658649980, 1798515799854, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798515800480, NULL),
+	(247955306841394, 1798515799854, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798515800501, NULL),
+	(36106181138723, 1798515800576, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798515800749, NULL),
+	(17466658649980, 1798515800598, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798515800749, NULL),
+	(247955306841394, 1798515800609, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798515800749, NULL),
+	(186928012573189, 1798515799854, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798515800824, NULL),
+	(17466658649980, 1798515800824, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL),
+	(247955306841394, 1798515800824, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL),
+	(229990212359569, 1798515802130, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798602202130, 1798515802130, NULL),
+	(247488566701961, 1798515802151, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798515802268, NULL),
+	(82993384615089, 1798515802174, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798515802268, NULL),
+	(247488566701961, 1798515802300, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798515802300, NULL),
+	(82993384615089, 1798515802301, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798515802301, NULL),
+	(180203745567577, 1798515807089, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798515807165, NULL),
+	(180203745567577, 1798515807176, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(186928012573189, 1798515800978, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798515801109}', 1798579874344, NULL, NULL),
+	(82993384615089, 1798515799854, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798515802111, NULL),
+	(247488566701961, 1798515799854, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798515802361}', 1798559105983, 1798515802110, NULL),
+	(133674871592165, 1798515800184, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, 1798515802125, NULL);
 INSERT INTO holdfast.holdfast_saga_runner VALUES
 	('checkout', ''),
 	('child', ''),
 	('index', ''),
 	('report', ''),
-	('checkout', 'host:25037:9:bdda5044-0569'),
-	('child', 'host:25037:9:bdda5044-0569'),
-	('index', 'host:25037:9:bdda5044-0569'),
-	('report', 'host:25037:9:bdda5044-0569');
+	('checkout', 'host:15400:9:cf648fe0-38fd'),
+	('child', 'host:15400:9:cf648fe0-38fd'),
+	('index', 'host:15400:9:cf648fe0-38fd'),
+	('report', 'host:15400:9:cf648fe0-38fd');
 INSERT INTO holdfast.holdfast_saga_schedule VALUES
-	('report', 1798511188247, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:25037:9:bdda5044-0569","isFunction":true}]', NULL, NULL);
+	('report', 1798515798814, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:15400:9:cf648fe0-38fd","isFunction":true}]', NULL, NULL);
 INSERT INTO holdfast.holdfast_saga_signal VALUES
-	(1798511190375083, 'signalled', 98375919706068, 'checkout', 'approved', '82ce4f8e-501e-46c2-9fbd-df82aff70c4d', 'null', 1798511190375, NULL),
-	(1798511190383037, 'cancelled', 90959858012358, 'checkout', '/cancel', '9e615484-454a-434f-88dd-9bb9933bd56e', NULL, 1798511190383, NULL);
+	(1798515807227662, 'signalled', 36106181138723, 'checkout', 'approved', '99231185-d492-4d68-9c56-1cab002af06b', 'null', 1798515807228, NULL),
+	(1798515807241718, 'cancelled', 247955306841394, 'checkout', '/cancel', '01adc04a-837f-4d5c-beaa-4620ba5a7dc0', NULL, 1798515807242, NULL);
 INSERT INTO holdfast.holdfast_schema VALUES
 	(1, 1, 1);
 INSERT INTO holdfast.holdfast_two_phase VALUES
-	('ad804bc497000fc09723be23', '7e3435c05f549d52', 'commit', '{"bank":"7724546722101219914/5"}', 'b211a44e-3de0-411d-91b7-aee7da5c68a0', 1798511189755, 1798511189786, 1798511189837, NULL, 964, 315360000000),
-	('15c84c3e91dfa33d0d34f45f', '7e3435c05f549d52', 'commit', '{"bank":"7724546722101219914/5"}', 'b211a44e-3de0-411d-91b7-aee7da5c68a0', 1798511189868, 1798511189875, NULL, NULL, 968, 315360000000);
+	('86d54458881ffb28c0f5a68a', '15b531c1160f71c4', 'commit', '{"bank":"7724566489193106683/5"}', 'af30eade-2f8b-46e3-9289-0946eb59efae', 1798515804260, 1798515804349, 1798515804586, NULL, 970, 315360000000),
+	('6d5d4757b64a7ccda8079336', '15b531c1160f71c4', 'commit', '{"bank":"7724566489193106683/5"}', 'af30eade-2f8b-46e3-9289-0946eb59efae', 1798515804795, 1798515804862, NULL, NULL, 974, 315360000000);
 INSERT INTO holdfast.holdfast_two_phase_log VALUES
-	('default', '7e3435c05f549d52', '{"shop":"7724546722101219914/5 26740312 7724546722101219914/5 26740312","bank":"7724546722101219914/5 26740312 7724546722101219914/5 26740312"}', 0);
+	('default', '15b531c1160f71c4', '{"shop":"7724566489193106683/5 15140090 7724566489193106683/5 15140090","bank":"7724566489193106683/5 15140090 7724566489193106683/5 15140090"}', 0);
 INSERT INTO holdfast.holdfast_two_phase_receipt VALUES
-	('7e3435c05f549d52', 'bank', 1798511189755, 'ad804bc497000fc09723be23');
+	('15b531c1160f71c4', 'bank', 1798515804260, '86d54458881ffb28c0f5a68a');
 INSERT INTO public.effect VALUES
 	('request', ''),
 	('completed reserve', ''),
@@ -1068,14 +1068,14 @@ INSERT INTO public.effect VALUES
 	('stuck reserve', ''),
 	('completed ship', ''),
 	('billing handled', ''),
-	('asking cook', '["replies","asking~2rk41r6nr9","cook"]'),
-	('cancelled cook', '["replies","cancelled~w8qdqy2ti","cook"]'),
+	('asking cook', '["replies","asking~66w2ll1fg","cook"]'),
+	('cancelled cook', '["replies","cancelled~2fw53fodgy","cook"]'),
 	('transfer finished credit', ''),
 	('transfer finished debit', ''),
 	('transfer decided credit', ''),
 	('crashed reserve', ''),
-	('given', '{"key":"1bd8deaa-1b7e-802d-8e33-04d59d8f40b0","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTExMTkwMzU0MDAxXV0","id":"7825488622542424286","token":"1798511189905000"}');
-SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798511186756735, true);
+	('given', '{"key":"47728c50-d409-83de-972f-c0d6f98d4e04","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTE1ODA3MTQyMDAxXV0","id":"7825488622542424286","token":"1798515805064000"}');
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798515795156513, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_later_id_seq', 1, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_sequence_seq', 8, true);
 ALTER TABLE ONLY holdfast.holdfast_audit
@@ -1210,17 +1210,17 @@ CREATE INDEX holdfast_saga_signal_order ON holdfast.holdfast_saga_signal USING b
 CREATE INDEX holdfast_saga_signal_unread ON holdfast.holdfast_saga_signal USING btree (unread_in, number) WHERE (unread_in IS NOT NULL);
 CREATE INDEX holdfast_saga_status ON holdfast.holdfast_saga USING btree (status, name, started_at_ms, id) WHERE (status IS NOT NULL);
 CREATE UNIQUE INDEX holdfast_saga_unique ON holdfast.holdfast_saga USING btree (name, unique_key) WHERE ((unique_key IS NOT NULL) AND (ended_at_ms IS NULL));
-CREATE INDEX holdfast_saga_urgency ON holdfast.holdfast_saga USING btree (name, urgency, poll_at_ms) WHERE (poll_at_ms IS NOT NULL);
+CREATE INDEX holdfast_saga_urgency ON holdfast.holdfast_saga USING btree (name, urgency, poll_at_ms) WHERE ((poll_at_ms IS NOT NULL) AND (priority >= 0));
 CREATE INDEX holdfast_two_phase_expiry ON holdfast.holdfast_two_phase USING btree (((begun_at_ms + retention_ms))) WHERE ((decision = 'abort'::text) AND (finished_at_ms IS NOT NULL));
 CREATE INDEX holdfast_two_phase_finished ON holdfast.holdfast_two_phase USING btree (log, decision, begun_at_ms, id) WHERE (finished_at_ms IS NOT NULL);
 CREATE INDEX holdfast_two_phase_open ON holdfast.holdfast_two_phase USING btree (log, begun_at_ms, id) WHERE (finished_at_ms IS NULL);
-UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7724546722101219914/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
+UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7724566489193106683/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
 COMMIT;
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer decided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(7e3435c05f549d52,bank,1798511189868,15c84c3e91dfa33d0d34f45f)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:7e3435c05f549d52:15c84c3e91dfa33d0d34f45f:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(15b531c1160f71c4,bank,1798515804795,6d5d4757b64a7ccda8079336)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:15b531c1160f71c4:6d5d4757b64a7ccda8079336:bank';
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer undecided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(7e3435c05f549d52,bank,1798511189873,dce74ad19b95c64d35068dc5)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:7e3435c05f549d52:dce74ad19b95c64d35068dc5:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(15b531c1160f71c4,bank,1798515804872,847c4356ab3c3cfe59d74c9a)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:15b531c1160f71c4:847c4356ab3c3cfe59d74c9a:bank';

@@ -12,53 +12,53 @@ CREATE TABLE IF NOT EXISTS "holdfast_lease" (
   heartbeat text,
   primary key (scope, name)
 ) without rowid;
-INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798511191425,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798511191425,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798511191091,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798511191425,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798511191091,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/checkout','drain',1,1798511191425,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/child','drain',1,1798511191425,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/index','drain',1,1798511191425,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/report','drain',1,1798511191425,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798511191425,600000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:25037:24:bdda5044-0569',2,1798511201501,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:25037:24:bdda5044-0569',2,1798511201501,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:25037:24:bdda5044-0569',2,1798511201501,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:25037:24:bdda5044-0569',2,1798511201501,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:25037:24:bdda5044-0569',2,1798511201501,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:25037:24:bdda5044-0569',2,1798511201501,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:25037:24:bdda5044-0569',2,1798511201501,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:25037:24:bdda5044-0569',2,1798511201501,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:25037:24:bdda5044-0569','host:25037:24:bdda5044-0569',1,1798511201496,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:25037:25:bdda5044-0569',2,1798511201501,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:25037:25:bdda5044-0569',2,1798511201501,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:25037:25:bdda5044-0569',2,1798511201501,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:25037:25:bdda5044-0569',2,1798511201501,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:25037:25:bdda5044-0569',2,1798511201501,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:25037:25:bdda5044-0569',2,1798511201501,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:25037:25:bdda5044-0569',2,1798511201501,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:25037:25:bdda5044-0569',2,1798511201501,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:25037:25:bdda5044-0569','host:25037:25:bdda5044-0569',1,1798511201497,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:25037:15:bdda5044-0569',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:25037:15:bdda5044-0569',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:25037:15:bdda5044-0569',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:25037:15:bdda5044-0569',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:25037:15:bdda5044-0569',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:25037:15:bdda5044-0569',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:25037:15:bdda5044-0569',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:25037:15:bdda5044-0569',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:25037:26:bdda5044-0569',2,1798511201502,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:25037:26:bdda5044-0569',2,1798511201502,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:25037:26:bdda5044-0569',2,1798511201502,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:25037:26:bdda5044-0569',2,1798511201502,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:25037:26:bdda5044-0569',2,1798511201502,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:25037:26:bdda5044-0569',2,1798511201502,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:25037:26:bdda5044-0569',2,1798511201502,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:25037:26:bdda5044-0569',2,1798511201502,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:25037:26:bdda5044-0569','host:25037:26:bdda5044-0569',1,1798511201497,10000,NULL);
-INSERT INTO holdfast_lease VALUES('outbox/default/members','host:25037:23:bdda5044-0569','host:25037:23:bdda5044-0569',1,1798511201487,10000,NULL);
-INSERT INTO holdfast_lease VALUES('saga-runners/members','host:25037:22:bdda5044-0569','host:25037:22:bdda5044-0569',1,1798511201489,10000,'3b512e9a-eaf7-440a-a2c1-ad819c35dbcb');
+INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798515812386,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798515812386,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798515810862,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798515812386,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798515810862,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/checkout','drain',1,1798515812386,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/child','drain',1,1798515812386,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/index','drain',1,1798515812386,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/report','drain',1,1798515812386,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798515812386,600000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:15400:24:cf648fe0-38fd',2,1798515822699,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:15400:24:cf648fe0-38fd',2,1798515822699,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:15400:24:cf648fe0-38fd',2,1798515822699,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:15400:24:cf648fe0-38fd',2,1798515822699,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:15400:24:cf648fe0-38fd',2,1798515822699,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:15400:24:cf648fe0-38fd',2,1798515822699,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:15400:24:cf648fe0-38fd',2,1798515822699,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:15400:24:cf648fe0-38fd',2,1798515822699,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:15400:24:cf648fe0-38fd','host:15400:24:cf648fe0-38fd',1,1798515822672,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:15400:25:cf648fe0-38fd',2,1798515822755,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:15400:25:cf648fe0-38fd',2,1798515822755,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:15400:25:cf648fe0-38fd',2,1798515822755,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:15400:25:cf648fe0-38fd',2,1798515822755,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:15400:25:cf648fe0-38fd',2,1798515822755,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:15400:25:cf648fe0-38fd',2,1798515822755,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:15400:25:cf648fe0-38fd',2,1798515822755,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:15400:25:cf648fe0-38fd',2,1798515822755,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:15400:25:cf648fe0-38fd','host:15400:25:cf648fe0-38fd',1,1798515822686,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:15400:15:cf648fe0-38fd',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:15400:15:cf648fe0-38fd',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:15400:15:cf648fe0-38fd',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:15400:15:cf648fe0-38fd',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:15400:15:cf648fe0-38fd',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:15400:15:cf648fe0-38fd',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:15400:15:cf648fe0-38fd',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:15400:15:cf648fe0-38fd',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:15400:26:cf648fe0-38fd',2,1798515822779,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:15400:26:cf648fe0-38fd',2,1798515822779,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:15400:26:cf648fe0-38fd',2,1798515822779,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:15400:26:cf648fe0-38fd',2,1798515822779,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:15400:26:cf648fe0-38fd',2,1798515822779,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:15400:26:cf648fe0-38fd',2,1798515822779,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:15400:26:cf648fe0-38fd',2,1798515822779,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:15400:26:cf648fe0-38fd',2,1798515822779,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:15400:26:cf648fe0-38fd','host:15400:26:cf648fe0-38fd',1,1798515822687,10000,NULL);
+INSERT INTO holdfast_lease VALUES('outbox/default/members','host:15400:23:cf648fe0-38fd','host:15400:23:cf648fe0-38fd',1,1798515822660,10000,NULL);
+INSERT INTO holdfast_lease VALUES('saga-runners/members','host:15400:22:cf648fe0-38fd','host:15400:22:cf648fe0-38fd',1,1798515822666,10000,'dc088461-f0d4-45dc-ad79-0b2db61c3048');
 CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   id text not null,
   beat integer not null,
@@ -66,9 +66,9 @@ CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   ttl_ms integer not null,
   primary key (id, beat)
 );
-INSERT INTO holdfast_heartbeat VALUES('a8ba12e1-871e-4eb9-aafc-5289629df3e1',1,1798511201064,10000);
-INSERT INTO holdfast_heartbeat VALUES('bd4b6e8a-b664-4512-b923-f675194c4f23',4,1798511201204,10000);
-INSERT INTO holdfast_heartbeat VALUES('3b512e9a-eaf7-440a-a2c1-ad819c35dbcb',4,1798511201489,10000);
+INSERT INTO holdfast_heartbeat VALUES('9faf6f3c-1f20-473c-8fed-3c68c978d359',1,1798515820607,10000);
+INSERT INTO holdfast_heartbeat VALUES('2e05731c-dd49-4c7f-90bc-c8f6f5d3b25f',4,1798515821299,10000);
+INSERT INTO holdfast_heartbeat VALUES('dc088461-f0d4-45dc-ad79-0b2db61c3048',4,1798515822666,10000);
 CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   scope text not null,
   id text not null,
@@ -79,21 +79,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   retention_ms integer not null default 604800000,
   primary key (scope, id, phase)
 ) without rowid;
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798511191342,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798511191341,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~167laq8cec/cook:do','tickets',1,NULL,1798511191395,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~nmigvotyr/cook:do','tickets',1,NULL,1798511191397,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798511191103,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~167laq8cec','',0,NULL,1798511191396,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~167laq8cec','cook/do',0,NULL,1798511191396,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~nmigvotyr','',0,NULL,1798511191397,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~nmigvotyr','cook/do',0,NULL,1798511191397,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798515811908,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798515811856,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~gnenatw5z/cook:do','tickets',1,NULL,1798515812179,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~1r5palskle/cook:do','tickets',1,NULL,1798515812198,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798515810927,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~gnenatw5z','',0,NULL,1798515812188,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~gnenatw5z','cook/do',0,NULL,1798515812188,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1r5palskle','',0,NULL,1798515812198,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1r5palskle','cook/do',0,NULL,1798515812198,315360000000);
 CREATE TABLE IF NOT EXISTS "holdfast_fence" (
   resource text primary key,
   token integer not null,
   holder text not null
 ) without rowid;
-INSERT INTO holdfast_fence VALUES('import',1798511191455000,'host:25037:21:bdda5044-0569/1');
+INSERT INTO holdfast_fence VALUES('import',1798515812571000,'host:15400:21:cf648fe0-38fd/1');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   sequence integer primary key autoincrement,
   name text not null,
@@ -107,8 +107,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798511191586,NULL,'8b0cd627-1d91-43ca-81e8-4122f777764f','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2bf9ee61f-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798511191583001]],"alive":[["berlin",1798511191583001,{"at":"01a2bf9ee61f-0000-berlin","value":"soup"}]]}}',NULL);
-INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798511191591,NULL,'6691019d-82b0-43eb-a7ac-82d2fc57deab','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798515813338,NULL,'c3be707f-ffaa-4346-ac49-69979c9c2b0a','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2bfe56bb4-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798515813300001]],"alive":[["berlin",1798515813300001,{"at":"01a2bfe56bb4-0000-berlin","value":"soup"}]]}}',NULL);
+INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798515813339,NULL,'930f899c-05df-43b6-b5da-4e606551e8de','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   id integer primary key autoincrement,
   name text not null,
@@ -121,7 +121,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798597591109,1798511191109,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798602211003,1798515811003,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_parked" (
   name text not null,
   partition_no integer not null,
@@ -163,7 +163,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_dead_letter" (
   cause text not null default '',
   error text
 );
-INSERT INTO holdfast_dead_letter VALUES('4ed63f59-a331-4ae3-9197-4af85ac687d5','inbox/billing',7,1,0,NULL,0,1798511191343,1798511191107,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+INSERT INTO holdfast_dead_letter VALUES('b380be76-b83c-4c4c-bd8f-705b931afae7','inbox/billing',7,1,0,NULL,0,1798515811926,1798515810970,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_attempt" (
   scope text not null,
   id text not null,
@@ -178,30 +178,30 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_session" (
   owner text not null,
   primary key (scope, partition_no)
 );
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:25037:24:bdda5044-0569');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:25037:24:bdda5044-0569');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:25037:24:bdda5044-0569');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:25037:24:bdda5044-0569');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:25037:24:bdda5044-0569');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:25037:24:bdda5044-0569');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:25037:24:bdda5044-0569');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:25037:24:bdda5044-0569');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:25037:25:bdda5044-0569');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:25037:25:bdda5044-0569');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:25037:25:bdda5044-0569');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:25037:25:bdda5044-0569');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:25037:25:bdda5044-0569');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:25037:25:bdda5044-0569');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:25037:25:bdda5044-0569');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:25037:25:bdda5044-0569');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:25037:26:bdda5044-0569');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:25037:26:bdda5044-0569');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:25037:26:bdda5044-0569');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:25037:26:bdda5044-0569');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:25037:26:bdda5044-0569');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:25037:26:bdda5044-0569');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:25037:26:bdda5044-0569');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:25037:26:bdda5044-0569');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:15400:24:cf648fe0-38fd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:15400:24:cf648fe0-38fd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:15400:24:cf648fe0-38fd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:15400:24:cf648fe0-38fd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:15400:24:cf648fe0-38fd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:15400:24:cf648fe0-38fd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:15400:24:cf648fe0-38fd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:15400:24:cf648fe0-38fd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:15400:25:cf648fe0-38fd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:15400:25:cf648fe0-38fd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:15400:25:cf648fe0-38fd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:15400:25:cf648fe0-38fd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:15400:25:cf648fe0-38fd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:15400:25:cf648fe0-38fd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:15400:25:cf648fe0-38fd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:15400:25:cf648fe0-38fd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:15400:26:cf648fe0-38fd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:15400:26:cf648fe0-38fd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:15400:26:cf648fe0-38fd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:15400:26:cf648fe0-38fd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:15400:26:cf648fe0-38fd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:15400:26:cf648fe0-38fd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:15400:26:cf648fe0-38fd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:15400:26:cf648fe0-38fd');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   scope text not null,
   topic text not null,
@@ -220,8 +220,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   request text,
   primary key (message_id, scope, topic)
 );
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798511191247001,2,1798511191246,1798595875060,'1798511191107','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798511191247002,1,1798511191246,1798511191342,'1798511191108','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798515811316001,2,1798515811314,1798587320172,'1798515811001','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798515811316002,1,1798515811314,1798515811894,'1798515811002','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_head" (
   id integer primary key,
   next_offset integer not null default 0,
@@ -243,10 +243,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_group" (
   partitions integer not null,
   unique (topic, group_name)
 );
-INSERT INTO holdfast_queue_group VALUES(27412734134417,'orders','billing',8);
-INSERT INTO holdfast_queue_group VALUES(46264957352162,'tickets','kitchen',8);
-INSERT INTO holdfast_queue_group VALUES(111703460930558,'replies','sagas',8);
-INSERT INTO holdfast_queue_group VALUES(125128779829675,'orders','mail',8);
+INSERT INTO holdfast_queue_group VALUES(2794971707673,'orders','billing',8);
+INSERT INTO holdfast_queue_group VALUES(62589227655553,'orders','mail',8);
+INSERT INTO holdfast_queue_group VALUES(69976292534081,'tickets','kitchen',8);
+INSERT INTO holdfast_queue_group VALUES(86358588782019,'replies','sagas',8);
 CREATE TABLE IF NOT EXISTS "holdfast_consumer" (
   topic text not null,
   name text not null,
@@ -273,12 +273,12 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_message" (
   headers text,
   primary key (topic, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_message VALUES(0,1798511191106,1798511191246,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(1,1798511191107,1798511191246,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(2,1798511191107,1798511191246,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(3,1798511191108,1798511191246,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(4,1798511191363,1798511191391,11,0,'tickets','asking~167laq8cec/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~167laq8cec","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
-INSERT INTO holdfast_queue_message VALUES(5,1798511191363,1798511191391,15,0,'tickets','cancelled~nmigvotyr/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~nmigvotyr","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(0,1798515810969,1798515811314,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(1,1798515810970,1798515811314,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(2,1798515811001,1798515811314,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(3,1798515811002,1798515811314,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(4,1798515812026,1798515812128,11,0,'tickets','asking~gnenatw5z/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~gnenatw5z","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(5,1798515812026,1798515812128,15,0,'tickets','cancelled~1r5palskle/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1r5palskle","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   group_id integer not null,
   log_offset integer not null,
@@ -286,10 +286,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   partition_no integer not null,
   primary key (group_id, partition_no, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_pending VALUES(125128779829675,2,1798511191246,1);
-INSERT INTO holdfast_queue_pending VALUES(125128779829675,3,1798511191246,1);
-INSERT INTO holdfast_queue_pending VALUES(125128779829675,0,1798511191246,5);
-INSERT INTO holdfast_queue_pending VALUES(125128779829675,1,1798511191246,7);
+INSERT INTO holdfast_queue_pending VALUES(62589227655553,2,1798515811314,1);
+INSERT INTO holdfast_queue_pending VALUES(62589227655553,3,1798515811314,1);
+INSERT INTO holdfast_queue_pending VALUES(62589227655553,0,1798515811314,5);
+INSERT INTO holdfast_queue_pending VALUES(62589227655553,1,1798515811314,7);
 CREATE TABLE IF NOT EXISTS "holdfast_two_phase_log" (
   name text primary key,
   id text not null,
@@ -328,7 +328,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_lock" (
   entries text not null,
   changed_ms integer not null
 ) without rowid;
-INSERT INTO holdfast_lock VALUES('import',1798511191455000,'[{"holder":"host:25037:21:bdda5044-0569/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798511191455);
+INSERT INTO holdfast_lock VALUES('import',1798515812571000,'[{"holder":"host:15400:21:cf648fe0-38fd/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798515812571);
 CREATE TABLE IF NOT EXISTS "holdfast_id_counter" (
   name text not null,
   instance integer not null,
@@ -396,21 +396,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga" (
     when flow_key is not null then '/queue'
     else '/runner' end) stored
 );
-INSERT INTO holdfast_saga VALUES(233946552039578,1798511191110,NULL,NULL,NULL,315360000000,0,0,'completed','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:25037:16:bdda5044-0569',NULL,1798511191372,'completed','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL);
-INSERT INTO holdfast_saga VALUES(228043168312281,1798511191110,NULL,NULL,NULL,315360000000,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798597591353,1,'host:25037:16:bdda5044-0569',NULL,NULL,'running',NULL,'sleep "wait"');
-INSERT INTO holdfast_saga VALUES(211001788476675,1798511191112,NULL,NULL,NULL,315360000000,0,0,'parent','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:25037:16:bdda5044-0569',NULL,NULL,'running',NULL,'saga "parent/child"');
-INSERT INTO holdfast_saga VALUES(163195958087685,1798511191112,NULL,NULL,NULL,315360000000,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:25037:16:bdda5044-0569',NULL,NULL,'running',NULL,'signal "approved"');
-INSERT INTO holdfast_saga VALUES(27313237203657,1798511191113,NULL,NULL,NULL,315360000000,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:25037:16:bdda5044-0569',NULL,NULL,'running',NULL,'signal "approved"');
-INSERT INTO holdfast_saga VALUES(119081526411972,1798511191114,NULL,NULL,NULL,315360000000,0,0,'asking','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:25037:16:bdda5044-0569',NULL,NULL,'running',NULL,'the reply to "cook"');
-INSERT INTO holdfast_saga VALUES(66649742249139,1798511191114,NULL,NULL,NULL,315360000000,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:25037:16:bdda5044-0569',NULL,NULL,'running',NULL,'the reply to "cook"');
-INSERT INTO holdfast_saga VALUES(228896532600192,1798511191114,NULL,NULL,NULL,315360000000,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798511191507,2,'host:25037:22:bdda5044-0569',1,NULL,'running',NULL,'retry of do "charge"');
-INSERT INTO holdfast_saga VALUES(281093514864135,1798511191140,NULL,NULL,NULL,315360000000,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798511191507,2,'host:25037:22:bdda5044-0569',1,NULL,'compensating',NULL,'retry of compensate "reserve"');
-INSERT INTO holdfast_saga VALUES(200337141510448,1798511191141,NULL,NULL,NULL,315360000000,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:25037:16:bdda5044-0569',NULL,NULL,'stuck',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}');
-INSERT INTO holdfast_saga VALUES(227939493559811,1798511191142,NULL,NULL,NULL,315360000000,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798597591142,0,NULL,NULL,NULL,'running',NULL,NULL);
-INSERT INTO holdfast_saga VALUES(123891471112310,1798511191142,NULL,NULL,NULL,2592000000,0,0,'ca937bf0-c238-4279-a889-5c4607dad9dd','index',NULL,NULL,'page','','page',NULL,NULL,'hBSe1SrjMv-5LVbU','"last"',NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798597591142,0,NULL,NULL,NULL,'running',NULL,NULL);
-INSERT INTO holdfast_saga VALUES(155391941763235,1798511191363,NULL,211001788476675,NULL,315360000000,0,0,'parent/child','child',NULL,'parent',NULL,NULL,NULL,NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798597591368,1,'host:25037:16:bdda5044-0569',NULL,NULL,'running',NULL,'sleep "wait"');
-INSERT INTO holdfast_saga VALUES(117207685294142,1798511191561,NULL,NULL,NULL,315360000000,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798511191561,1,'host:25037:22:bdda5044-0569',1,NULL,'running',NULL,NULL);
-INSERT INTO holdfast_saga VALUES(55973428176040,1798511191585,NULL,NULL,NULL,315360000000,0,0,'new','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798511191585,1,'host:25037:22:bdda5044-0569',1,NULL,'running',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(215203049588142,1798515811044,NULL,NULL,NULL,315360000000,0,0,'completed','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:15400:16:cf648fe0-38fd',NULL,1798515812120,'completed','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL);
+INSERT INTO holdfast_saga VALUES(8328521119467,1798515811061,NULL,NULL,NULL,315360000000,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798602211947,1,'host:15400:16:cf648fe0-38fd',NULL,NULL,'running',NULL,'sleep "wait"');
+INSERT INTO holdfast_saga VALUES(247211713047050,1798515811063,NULL,NULL,NULL,315360000000,0,0,'parent','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:15400:16:cf648fe0-38fd',NULL,NULL,'running',NULL,'saga "parent/child"');
+INSERT INTO holdfast_saga VALUES(242332008944802,1798515811063,NULL,NULL,NULL,315360000000,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:15400:16:cf648fe0-38fd',NULL,NULL,'running',NULL,'signal "approved"');
+INSERT INTO holdfast_saga VALUES(201017976538783,1798515811064,NULL,NULL,NULL,315360000000,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:15400:16:cf648fe0-38fd',NULL,NULL,'running',NULL,'signal "approved"');
+INSERT INTO holdfast_saga VALUES(46972018159127,1798515811064,NULL,NULL,NULL,315360000000,0,0,'asking','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:15400:16:cf648fe0-38fd',NULL,NULL,'running',NULL,'the reply to "cook"');
+INSERT INTO holdfast_saga VALUES(178176805815362,1798515811065,NULL,NULL,NULL,315360000000,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:15400:16:cf648fe0-38fd',NULL,NULL,'running',NULL,'the reply to "cook"');
+INSERT INTO holdfast_saga VALUES(19385713647501,1798515811120,NULL,NULL,NULL,315360000000,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798515812811,2,'host:15400:22:cf648fe0-38fd',1,NULL,'running',NULL,'retry of do "charge"');
+INSERT INTO holdfast_saga VALUES(152309187349911,1798515811120,NULL,NULL,NULL,315360000000,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798515812811,2,'host:15400:22:cf648fe0-38fd',1,NULL,'compensating',NULL,'retry of compensate "reserve"');
+INSERT INTO holdfast_saga VALUES(231553798354959,1798515811141,NULL,NULL,NULL,315360000000,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:15400:16:cf648fe0-38fd',NULL,NULL,'stuck',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}');
+INSERT INTO holdfast_saga VALUES(237075468723026,1798515811141,NULL,NULL,NULL,315360000000,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798602211141,0,NULL,NULL,NULL,'running',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(224651928947820,1798515811142,NULL,NULL,NULL,2592000000,0,0,'fc8d222c-30c0-4846-8143-4b3686075467','index',NULL,NULL,'page','','page',NULL,NULL,'hBSe1SrjMv-5LVbU','"last"',NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798602211143,0,NULL,NULL,NULL,'running',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(72878635819626,1798515812026,NULL,247211713047050,NULL,315360000000,0,0,'parent/child','child',NULL,'parent',NULL,NULL,NULL,NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798602212085,1,'host:15400:16:cf648fe0-38fd',NULL,NULL,'running',NULL,'sleep "wait"');
+INSERT INTO holdfast_saga VALUES(31568142436490,1798515813106,NULL,NULL,NULL,315360000000,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798515813106,1,'host:15400:22:cf648fe0-38fd',1,NULL,'running',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(70829411370438,1798515813314,NULL,NULL,NULL,315360000000,0,0,'new','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798515813314,1,'host:15400:22:cf648fe0-38fd',1,NULL,'running',NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_call" (
   incarnation integer not null,
   began_at_ms integer not null,
@@ -435,36 +435,36 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_call" (
   finished_at_ms integer,
   primary key (incarnation, position)
 ) without rowid;
-INSERT INTO holdfast_saga_call VALUES(27313237203657,1798511191291,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798511191302,NULL);
-INSERT INTO holdfast_saga_call VALUES(27313237203657,1798511191315,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798511191351,NULL);
-INSERT INTO holdfast_saga_call VALUES(66649742249139,1798511191291,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798511191306,NULL);
-INSERT INTO holdfast_saga_call VALUES(66649742249139,1798511191315,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798511191351,NULL);
-INSERT INTO holdfast_saga_call VALUES(66649742249139,1798511191354,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(117207685294142,1798511191562,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798511191569,NULL);
-INSERT INTO holdfast_saga_call VALUES(117207685294142,1798511191570,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(119081526411972,1798511191291,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798511191306,NULL);
-INSERT INTO holdfast_saga_call VALUES(119081526411972,1798511191315,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798511191351,NULL);
-INSERT INTO holdfast_saga_call VALUES(119081526411972,1798511191354,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(155391941763235,1798511191368,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798597591368,1798511191368,NULL);
-INSERT INTO holdfast_saga_call VALUES(163195958087685,1798511191291,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798511191301,NULL);
-INSERT INTO holdfast_saga_call VALUES(163195958087685,1798511191315,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798511191351,NULL);
-INSERT INTO holdfast_saga_call VALUES(200337141510448,1798511191354,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798511191354,NULL);
-INSERT INTO holdfast_saga_call VALUES(200337141510448,1798511191291,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798511191313,NULL);
-INSERT INTO holdfast_saga_call VALUES(200337141510448,1798511191315,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798511191351,NULL);
-INSERT INTO holdfast_saga_call VALUES(211001788476675,1798511191291,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798511191300,NULL);
-INSERT INTO holdfast_saga_call VALUES(211001788476675,1798511191315,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798511191351,NULL);
-INSERT INTO holdfast_saga_call VALUES(211001788476675,1798511191354,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(228043168312281,1798511191291,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798511191294,NULL);
-INSERT INTO holdfast_saga_call VALUES(228043168312281,1798511191315,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798511191351,NULL);
-INSERT INTO holdfast_saga_call VALUES(228043168312281,1798511191353,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798597591353,1798511191353,NULL);
-INSERT INTO holdfast_saga_call VALUES(228896532600192,1798511191291,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798511191312,NULL);
-INSERT INTO holdfast_saga_call VALUES(228896532600192,1798511191315,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798511191350}',1798577739279,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(233946552039578,1798511191291,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798511191293,NULL);
-INSERT INTO holdfast_saga_call VALUES(233946552039578,1798511191314,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798511191351,NULL);
-INSERT INTO holdfast_saga_call VALUES(233946552039578,1798511191354,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,1798511191368,NULL);
-INSERT INTO holdfast_saga_call VALUES(281093514864135,1798511191353,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798511191353,NULL);
-INSERT INTO holdfast_saga_call VALUES(281093514864135,1798511191291,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798511191368}',1798583767241,1798511191313,NULL);
-INSERT INTO holdfast_saga_call VALUES(281093514864135,1798511191315,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798511191351,NULL);
+INSERT INTO holdfast_saga_call VALUES(8328521119467,1798515811546,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798515811598,NULL);
+INSERT INTO holdfast_saga_call VALUES(8328521119467,1798515811695,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798515811940,NULL);
+INSERT INTO holdfast_saga_call VALUES(8328521119467,1798515811947,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798602211947,1798515811947,NULL);
+INSERT INTO holdfast_saga_call VALUES(19385713647501,1798515811546,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798515811630,NULL);
+INSERT INTO holdfast_saga_call VALUES(19385713647501,1798515811695,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798515811930}',1798578678898,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(31568142436490,1798515813107,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798515813241,NULL);
+INSERT INTO holdfast_saga_call VALUES(31568142436490,1798515813242,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(46972018159127,1798515811546,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798515811629,NULL);
+INSERT INTO holdfast_saga_call VALUES(46972018159127,1798515811695,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798515811940,NULL);
+INSERT INTO holdfast_saga_call VALUES(46972018159127,1798515811948,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(72878635819626,1798515812085,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798602212085,1798515812085,NULL);
+INSERT INTO holdfast_saga_call VALUES(152309187349911,1798515811947,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798515811947,NULL);
+INSERT INTO holdfast_saga_call VALUES(152309187349911,1798515811546,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798515812085}',1798581937140,1798515811631,NULL);
+INSERT INTO holdfast_saga_call VALUES(152309187349911,1798515811695,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798515811940,NULL);
+INSERT INTO holdfast_saga_call VALUES(178176805815362,1798515811546,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798515811630,NULL);
+INSERT INTO holdfast_saga_call VALUES(178176805815362,1798515811695,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798515811940,NULL);
+INSERT INTO holdfast_saga_call VALUES(178176805815362,1798515811948,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(201017976538783,1798515811546,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798515811628,NULL);
+INSERT INTO holdfast_saga_call VALUES(201017976538783,1798515811695,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798515811940,NULL);
+INSERT INTO holdfast_saga_call VALUES(215203049588142,1798515811546,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798515811584,NULL);
+INSERT INTO holdfast_saga_call VALUES(215203049588142,1798515811695,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798515811940,NULL);
+INSERT INTO holdfast_saga_call VALUES(215203049588142,1798515811948,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,1798515812054,NULL);
+INSERT INTO holdfast_saga_call VALUES(231553798354959,1798515811948,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798515811948,NULL);
+INSERT INTO holdfast_saga_call VALUES(231553798354959,1798515811546,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798515811694,NULL);
+INSERT INTO holdfast_saga_call VALUES(231553798354959,1798515811695,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798515811940,NULL);
+INSERT INTO holdfast_saga_call VALUES(242332008944802,1798515811546,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798515811627,NULL);
+INSERT INTO holdfast_saga_call VALUES(242332008944802,1798515811695,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798515811940,NULL);
+INSERT INTO holdfast_saga_call VALUES(247211713047050,1798515811546,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798515811599,NULL);
+INSERT INTO holdfast_saga_call VALUES(247211713047050,1798515811695,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798515811940,NULL);
+INSERT INTO holdfast_saga_call VALUES(247211713047050,1798515811948,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_signal" (
   number integer primary key,
   saga_id text not null,
@@ -477,8 +477,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_signal" (
   refusal text,
   unique (incarnation, name, id)
 );
-INSERT INTO holdfast_saga_signal VALUES(1,'signalled',27313237203657,'checkout','approved','0f14b5eb-4626-4514-85c0-40870ea0571e','null',1798511191585,NULL);
-INSERT INTO holdfast_saga_signal VALUES(2,'cancelled',66649742249139,'checkout','/cancel','aea69ea3-270c-41a2-b528-7923de02b314',NULL,1798511191586,NULL);
+INSERT INTO holdfast_saga_signal VALUES(1,'signalled',201017976538783,'checkout','approved','f5397d8e-552a-47fd-9f4c-adef19a658a1','null',1798515813315,NULL);
+INSERT INTO holdfast_saga_signal VALUES(2,'cancelled',178176805815362,'checkout','/cancel','5dddcced-b464-455c-a10a-7ff69d0ccb0b',NULL,1798515813338,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_schedule" (
   name text primary key,
   last_tick_ms integer not null,
@@ -489,7 +489,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_schedule" (
   run_id text,
   requested_at_ms integer
 ) without rowid;
-INSERT INTO holdfast_saga_schedule VALUES('report',1798511191174,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:25037:22:bdda5044-0569","isFunction":true}]',NULL,NULL);
+INSERT INTO holdfast_saga_schedule VALUES('report',1798515811287,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:15400:22:cf648fe0-38fd","isFunction":true}]',NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_runner" (
   name text not null,
   owner text not null,
@@ -499,10 +499,10 @@ INSERT INTO holdfast_saga_runner VALUES('checkout','');
 INSERT INTO holdfast_saga_runner VALUES('child','');
 INSERT INTO holdfast_saga_runner VALUES('index','');
 INSERT INTO holdfast_saga_runner VALUES('report','');
-INSERT INTO holdfast_saga_runner VALUES('checkout','host:25037:22:bdda5044-0569');
-INSERT INTO holdfast_saga_runner VALUES('child','host:25037:22:bdda5044-0569');
-INSERT INTO holdfast_saga_runner VALUES('index','host:25037:22:bdda5044-0569');
-INSERT INTO holdfast_saga_runner VALUES('report','host:25037:22:bdda5044-0569');
+INSERT INTO holdfast_saga_runner VALUES('checkout','host:15400:22:cf648fe0-38fd');
+INSERT INTO holdfast_saga_runner VALUES('child','host:15400:22:cf648fe0-38fd');
+INSERT INTO holdfast_saga_runner VALUES('index','host:15400:22:cf648fe0-38fd');
+INSERT INTO holdfast_saga_runner VALUES('report','host:15400:22:cf648fe0-38fd');
 CREATE TABLE IF NOT EXISTS "holdfast_saga_rate_window" (
   flow_key text primary key,
   window_at_ms integer not null,
@@ -532,7 +532,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_record" (
   retention_ms integer not null default 0,
   primary key (collection, record_key)
 );
-INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin",1798511191583001]]','[["berlin",1798511191583001,{"at":"01a2bf9ee61f-0000-berlin","value":"soup"}]]',0,20686664205384,206777623244270,1798511191584,0);
+INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin",1798515813300001]]','[["berlin",1798515813300001,{"at":"01a2bfe56bb4-0000-berlin","value":"soup"}]]',0,20686664205384,276971832103946,1798515813301,0);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_member" (
   replica text primary key,
   is_self integer not null default 0,
@@ -581,7 +581,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_history" (
   failed integer not null,
   longest_wait integer not null
 );
-INSERT INTO holdfast_history VALUES(146,29975186,0,0,0);
+INSERT INTO holdfast_history VALUES(223,29975263,0,0,0);
 CREATE TABLE IF NOT EXISTS "holdfast_placement" (subject text primary key, value text not null) without rowid;
 CREATE TABLE effect (what text, detail text);
 INSERT INTO effect VALUES('request','');
@@ -597,10 +597,10 @@ INSERT INTO effect VALUES('compensating reserve','');
 INSERT INTO effect VALUES('stuck reserve','');
 INSERT INTO effect VALUES('billing handled','');
 INSERT INTO effect VALUES('completed ship','');
-INSERT INTO effect VALUES('asking cook','["replies","asking~167laq8cec","cook"]');
-INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~nmigvotyr","cook"]');
+INSERT INTO effect VALUES('asking cook','["replies","asking~gnenatw5z","cook"]');
+INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~1r5palskle","cook"]');
 INSERT INTO effect VALUES('crashed reserve','');
-INSERT INTO effect VALUES('given','{"key":"4dd12869-e3b7-862c-9e2c-68798ea42d97","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTExMTkxNTgzMDAxXV0","id":"7825488622542424286","token":"1798511191455000"}');
+INSERT INTO effect VALUES('given','{"key":"0f862949-68b0-8923-9d0c-23bc0424c374","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTE1ODEzMzAwMDAxXV0","id":"7825488622542424286","token":"1798515812571000"}');
 DELETE FROM sqlite_sequence;
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox',8);
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox_later',1);
@@ -638,7 +638,8 @@ CREATE INDEX "holdfast_lock_held" on "holdfast_lock" (name) where entries <> '[]
 CREATE INDEX "holdfast_saga_poll" on "holdfast_saga" (name, poll_at_ms) where poll_at_ms is not null and urgency >= 0;
 CREATE INDEX "holdfast_saga_flow_key" on "holdfast_saga" (name, flow_key)
   where flow_key is not null and held_epoch is not null;
-CREATE INDEX "holdfast_saga_urgency" on "holdfast_saga" (name, urgency, poll_at_ms) where poll_at_ms is not null;
+CREATE INDEX "holdfast_saga_urgency" on "holdfast_saga" (name, urgency, poll_at_ms)
+  where poll_at_ms is not null and priority >= 0;
 CREATE INDEX "holdfast_saga_limited" on "holdfast_saga" (name, urgency, flow_key, poll_at_ms)
   where poll_at_ms is not null and flow_key is not null;
 CREATE UNIQUE INDEX "holdfast_saga_debounce" on "holdfast_saga" (name, debounce_key, (case when begun + is_burst_closed = 0 then 0 end))

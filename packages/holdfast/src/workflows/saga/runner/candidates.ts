@@ -54,12 +54,13 @@ export function lockMostUrgent(store: Store, kind: string, search: Search, limit
 function lanesOf({ table }: Store, given: Sql): Sql {
   const below = (urgency: Sql) =>
     sql`(select urgency from ${table('saga')} where name = g.kind and urgency < ${urgency} and poll_at_ms is not null
-      order by urgency desc limit 1)`
+      and priority >= 0 order by urgency desc limit 1)`
   return sql`lanes as (select g.kind, ${below(sql`100000`)} as urgency from ${given}
     union all select g.kind, ${below(sql`g.urgency`)} from lanes as g where g.urgency is not null)`
 }
 
-const IN_LANE = sql`name = lane.kind and urgency = lane.urgency`
+/** The last condition is always true, and selects the index `saga_urgency`. */
+const IN_LANE = sql`name = lane.kind and urgency = lane.urgency and priority >= 0`
 
 /** Reads the heads of all keys of a definition that are not at their limit. */
 export function readHeadsOfKeys(

@@ -692,7 +692,8 @@ create table "holdfast_saga" (
 create index "holdfast_saga_poll" on "holdfast_saga" (name, poll_at_ms) where poll_at_ms is not null and urgency >= 0;
 create index "holdfast_saga_flow_key" on "holdfast_saga" (name, flow_key)
   where flow_key is not null and held_epoch is not null;
-create index "holdfast_saga_urgency" on "holdfast_saga" (name, urgency, poll_at_ms) where poll_at_ms is not null;
+create index "holdfast_saga_urgency" on "holdfast_saga" (name, urgency, poll_at_ms)
+  where poll_at_ms is not null and priority >= 0;
 create index "holdfast_saga_limited" on "holdfast_saga" (name, urgency, flow_key, poll_at_ms)
   where poll_at_ms is not null and flow_key is not null;
 create unique index "holdfast_saga_debounce" on "holdfast_saga" (name, debounce_key, (case when begun + is_burst_closed = 0 then 0 end))

@@ -364,7 +364,8 @@ create index if not exists "holdfast_saga_poll" on "holdfast_saga" (name, poll_a
 create index if not exists "holdfast_saga_flow_key" on "holdfast_saga" (name, flow_key)
   where flow_key is not null and held_epoch is not null;
 --> statement-breakpoint
-create index if not exists "holdfast_saga_urgency" on "holdfast_saga" (name, urgency, poll_at_ms) where poll_at_ms is not null;
+create index if not exists "holdfast_saga_urgency" on "holdfast_saga" (name, urgency, poll_at_ms)
+  where poll_at_ms is not null and priority >= 0;
 --> statement-breakpoint
 create index if not exists "holdfast_saga_limited" on "holdfast_saga" (name, urgency, flow_key, poll_at_ms)
   where poll_at_ms is not null and flow_key is not null;
