@@ -32,7 +32,7 @@ async function cuttingStore(url: string) {
     onChunk: (piece, direction, connection) => {
       if (direction === 'down') return replies.delete(connection) ? 'cut' : undefined
       // A claim, and a batch without additional statements, use autocommit, so they send no COMMIT.
-      if (!['commit\0', 'with held as', 'with picked as'].some((text) => piece.includes(text)))
+      if (!['commit\0', 'with held as', 'picked as materialized'].some((text) => piece.includes(text)))
         return undefined
       if (left === 0 || --left > 0) return undefined
       cut += 1
