@@ -20,6 +20,7 @@ import { fillAllTables, ROWS, turnOver } from './fill.ts'
 
 /** A gauge counts up to 10,000 rows. */
 const READ_MAX = ROWS / 5
+const DEFINITIONS = { queue_topic: 'topic', queue_group: 'topic', saga_schedule: 'name' }
 const EXPLAIN = [
   'session_preload_libraries=auto_explain',
   ...[
@@ -108,9 +109,7 @@ it('no periodic statement reads rows in proportion to its table', async () => {
     onTestFinished(() => shortened.mockRestore())
     await worker.start()
     await barrier.run(undefined)
-    statements.clear() // a takeover checks the due times of its partition, but is not periodic
-    using metrics = createMetrics(hf)
-    await metrics()
+    statements.clear() // a takeover checks the due times of its sagas, but is not periodic
     // PostgreSQL may change to a generic plan after five runs. A coordinator prunes in its first pass.
     for (let run = 0; run < 7; run++) await coordinator().recover()
     const EXPECTED = [
@@ -128,6 +127,15 @@ it('no periodic statement reads rows in proportion to its table', async () => {
         what: `${pattern}`,
         deadlineMs: 60_000,
       })
+    await worker.stop()
+    // The gauges have a series for each topic, consumer and schedule, so they must read all of those.
+    for (const [table, column] of Object.entries(DEFINITIONS)) {
+      await db.query(`delete from holdfast.holdfast_${table} where ${column} like 'other %'`)
+      await pool.query(`vacuum analyze holdfast.holdfast_${table}`)
+    }
+    // A statement that times out reports no plan, so a failed read must fail the test.
+    using metrics = createMetrics(hf, { timeoutMs: 120_000, log: { warn, error: warn } })
+    await metrics()
   } finally {
     await hf.close()
     await pool.end()

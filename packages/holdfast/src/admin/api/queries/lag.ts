@@ -108,7 +108,7 @@ async function ofOutboxes(reader: BoundedReader): Promise<Lag[]> {
 }
 
 async function ofQueue(reader: BoundedReader): Promise<Lag[]> {
-  const unread = (await readTopics(reader)).filter(({ groups }) => groups.length === 0)
+  const unread = (await readTopics({ ...reader, maxCount: 0 })).filter(({ groups }) => groups.length === 0)
   const behind = (await readGroupStats(reader.store, 0)).filter(({ oldestAgeMs }) => oldestAgeMs > 0)
   const paused = behind.length === 0 ? [] : await readPausedScopes(reader)
   return [
