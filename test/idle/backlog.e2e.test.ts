@@ -58,6 +58,7 @@ describe.each(['read committed', 'repeatable read'])('with the default isolation
       const hf = process.open()
       async function work(_n: number): Promise<void> {
         mostInside = Math.max(mostInside, ++inside)
+        await until(() => mostInside >= most) // on a busy machine, short jobs might never overlap
         await process.pool.query('select pg_sleep(0.01)')
         inside--
         done++
