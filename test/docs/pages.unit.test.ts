@@ -52,7 +52,8 @@ it('failpointNames lists each failpoint exactly once', () => {
 })
 
 it.each(['reference/tables.md', 'how-to/retire-holdfast.md'])('%s names every table', (name) => {
-  const named = new Set(page(name).match(/\bholdfast_[a-z_]*[a-z]\b/g))
+  const text = page(name).replace(/drop (function|sequence) [^;]*;/g, '') // sql.db.test.ts checks these
+  const named = new Set(text.match(/\bholdfast_[a-z_]*[a-z]\b/g))
   expect([...named].filter((n) => !n.endsWith('_seq')).sort()).toEqual([...tables].sort())
 })
 
