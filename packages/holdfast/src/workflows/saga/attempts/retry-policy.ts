@@ -10,7 +10,16 @@ import { type RetryOptions, retryOption } from '../../../core/validation/retry-o
  * because a service is unavailable do not count towards `maxAttempts`. If an error has a `retryAfterMs` that is longer
  * than the delay, that wins, up to twelve hours.
  */
-export interface RetryPolicy extends Partial<RetryOptions> {
+export interface RetryPolicy {
+  /**
+   * The number of attempts, including the first. Default: 100 for a job, 12 for `s.step`, `s.pivot` and `s.tcc`, 5 for
+   * other calls, and 1,000 for a compensation.
+   */
+  readonly maxAttempts?: number
+  /** The delay after the first failure, which doubles with each further one. Default: 100 for a job, otherwise 200. */
+  readonly initialDelayMs?: number
+  /** The longest delay. Default: 300,000 for a job, otherwise 30,000. */
+  readonly maxDelayMs?: number
   /**
    * Return true for errors that must not be retried. Errors with `final: true` are never retried. By default,
    * other errors are retried, except for STEP_REFUSED.
