@@ -69,12 +69,13 @@ describe.each(storeKinds)('a relay on %s', (kind) => {
     await until(() => seen.length === 1)
     expect(relay.health().state).toBe('working')
     await relay.stop()
-    expect(lines).toEqual([
+    // The listener has its own connection, so it may report the missing tables before or after the relay does.
+    expect(lines.filter((line) => !line.startsWith('info: no notifications arrive'))).toEqual([
       expect.stringMatching(/^warn: could not renew leases; retrying: .*run "holdfast migrate"/),
-      expect.stringMatching(/^info: /),
-      ...lines.slice(2),
+      'info: recovered: now able to renew leases',
+      'info: the outbox worker has started',
+      'info: the outbox worker has stopped',
     ])
-    expect(lines.at(-1)).toBe('info: the outbox worker has stopped')
   })
 
   it('reports a broker that is unavailable, and recovers', async () => {
