@@ -175,7 +175,7 @@ const NAME_EFFECTS = {
   summary: 'name the effects that may be repeated or left, and change nothing',
 } as const
 
-const skipStepCommand: Command = {
+const skipCommand: Command = {
   name: 'sagas skip',
   summary: 'mark a failing call as done, and resume its saga',
   description: `The step, compensation or confirm does not run again, so do its work by hand first.
@@ -201,7 +201,7 @@ To correct the result of a skipped step, skip it again.`,
   },
 }
 
-const forceCompensateCommand: Command = {
+const compensateCommand: Command = {
   name: 'sagas compensate',
   summary: 'compensate a stuck saga, even if it has passed its pivot',
   description: 'The pivot and later steps have no compensation, so they keep their effects.',
@@ -290,8 +290,8 @@ export const sagaCommands: readonly Command[] = [
   signalCommand,
   cancel,
   retry,
-  skipStepCommand,
-  forceCompensateCommand,
+  skipCommand,
+  compensateCommand,
   abandonCommand,
   purgeCommand,
   checkUpgradeCommand,
