@@ -111,6 +111,8 @@ export interface BuiltInAdapter<Tx>
    * It is a stand-in that ends with the callback, or `tx` itself, changed so that it ends with the transaction.
    */
   guard?(tx: Tx, ends: Ends): Tx
+  /** Makes `tx` refuse all but the statements of branch-end.ts. Needed if the gate does not see the library's SQL. */
+  endBranch?(tx: Tx): void | Promise<void>
   /** Opens another connection to the library's SQLite file. */
   readonly open?: (() => SqliteDatabaseLike) | undefined
   /** Builds the library's transaction on a guarded connection of the store (borrowed-client.ts). */

@@ -20,6 +20,7 @@ import type {
   StatementResult,
   Statements,
 } from '../../store/engine/engine.ts'
+import { markAsBranchEnd } from '../../store/orm/branch-end.ts'
 import { owners } from '../../store/orm/call-in.ts'
 import { driverErrorOf } from '../../store/orm/driver-error.ts'
 import type { CommitGate } from '../../store/orm/gate.ts'
@@ -151,7 +152,12 @@ export class LibrarySession<Tx> implements Session {
       this.#gate = link?.gate
       this.#allowEnds = refuseEnds(scope, this.#gate, this.#adapter.handleOf?.(tx))
       const endsBefore = this.#gate?.ends
-      const ends = { callback: () => this.#isDecided, transaction: () => this.#gate?.ends !== endsBefore }
+      const ends = {
+        callback: () => this.#isDecided,
+        // The gate counts PREPARE as an end, but COMMIT PREPARED must still pass.
+        transaction: () =>
+          this.#gate?.ends !== endsBefore && (this.#isDecided || !this.#gate?.isEndingBranch),
+      }
       scope.handle = this.#adapter.guard?.(tx, ends) ?? tx
       owners.set(scope.handle as object, scope)
       const result = await inContext(work)
@@ -239,15 +245,20 @@ export class LibrarySession<Tx> implements Session {
 
   /** After PREPARE the connection has no transaction, so the library's ROLLBACK in `release` does nothing. */
   async prepare(gid: string, last: Statement): Promise<StatementResult> {
-    const result = await this.run(last)
-    await this.#send({ text: `prepare transaction '${gid}'`, values: [] }).catch((error: unknown) =>
-      Promise.reject(this.#translate(error, 'commit')),
+    this.#gate?.endBranch(this.#opened.ended)
+    await this.#adapter.endBranch?.(this.#opened.tx)
+    // After a failed statement PostgreSQL would answer PREPARE TRANSACTION with ROLLBACK, but `last` fails.
+    const result = await this.run({ text: markAsBranchEnd(last.text), values: last.values, prepare: false })
+    await this.#send({ text: markAsBranchEnd(`prepare transaction '${gid}'`), values: [] }).catch(
+      (error: unknown) => Promise.reject(this.#translate(error, 'commit')),
     )
     return result
   }
 
   endPrepared(gid: string, how: 'commit' | 'rollback'): Promise<PreparedEnd> {
-    const client = { query: (text: string) => this.#send({ text, values: [] }) } as PgClientLike
+    const client = {
+      query: (text: string) => this.#send({ text: markAsBranchEnd(text), values: [] }),
+    } as PgClientLike
     return endPrepared(client, gid, how).catch((error: unknown) =>
       Promise.reject(this.#translate(error, 'commit')),
     )

@@ -2,8 +2,9 @@
 import type { AdapterResult, AdapterStatement } from '../../api/adapter/adapter.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { unref } from '../../core/time/host-timers.ts'
+import { isBranchEnd } from '../../store/orm/branch-end.ts'
 import { transactionEndedError } from '../../store/orm/gate.ts'
-import type { Foreign } from '../../store/orm/watch.ts'
+import { type Foreign, refuseStatement } from '../../store/orm/watch.ts'
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
 
 /** @throws UNSUPPORTED for postgres.js 3, which sends the statements of a transaction even after its end */
@@ -33,6 +34,23 @@ export async function queryPostgresJs(
   return { rows: [...result].map(rename), rowCount: result.count }
 }
 
+/** Each query of postgres.js refers to the handler of its transaction. */
+const endingHandlers = new WeakSet<object>()
+const queryClasses = new WeakSet<object>()
+
+export function endBranchOfPostgresJs(tx: Foreign): void {
+  const example = tx.unsafe('') // a query is not sent until it is awaited
+  endingHandlers.add(example.handler)
+  const prototype = Object.getPrototypeOf(example)
+  if (queryClasses.has(prototype)) return
+  queryClasses.add(prototype)
+  const { run } = prototype
+  prototype.run = function (this: Foreign) {
+    const isRefused = endingHandlers.has(this.handler) && !isBranchEnd(this.strings[0])
+    return isRefused ? this.reject(transactionEndedError()) : run.call(this)
+  }
+}
+
 export async function queryPglite(
   tx: Foreign,
   { text, values, returnsRows }: AdapterStatement,
@@ -50,10 +68,7 @@ export async function queryPglite(
 export function guardPg(client: Foreign, isRefused: (text: string) => boolean): Foreign {
   function query(config: Foreign, ...rest: Foreign[]): unknown {
     if (!isRefused(config?.text ?? config)) return client.query(config, ...rest)
-    if (typeof config?.submit === 'function') throw transactionEndedError()
-    const callback = typeof rest.at(-1) === 'function' ? rest.at(-1) : config?.callback
-    if (callback === undefined) return Promise.reject(transactionEndedError())
-    return queueMicrotask(() => callback(transactionEndedError()))
+    return refuseStatement(config, rest.at(-1))
   }
   return new Proxy<Foreign>(
     { query },

@@ -4,12 +4,21 @@ import { sendThrough } from '../../api/adapter/library-session.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { borrowedClients } from '../../store/engine/borrowed-client.ts'
+import { isBranchEnd } from '../../store/orm/branch-end.ts'
 import { disconnectPg, isSyncSqlite, ofDriver } from '../../store/orm/drivers.ts'
 import { unsupportedDriver } from '../../store/orm/link.ts'
 import type { Foreign } from '../../store/orm/watch.ts'
 import { controlOf, endsTransaction } from '../../store/sql/control.ts'
 import { findInCallbacks } from './callback-transactions.ts'
-import { guardPg, queryPglite, queryPostgresJs, reopen, requirePostgresJs4, revokePglite } from './drivers.ts'
+import {
+  endBranchOfPostgresJs,
+  guardPg,
+  queryPglite,
+  queryPostgresJs,
+  reopen,
+  requirePostgresJs4,
+  revokePglite,
+} from './drivers.ts'
 import { watchWrites } from './outside-writes.ts'
 
 const name = 'Drizzle'
@@ -68,13 +77,14 @@ function onPostgres(db: Foreign, session: Foreign): DriverPart {
 function driverOf(
   client: Foreign,
 ): Required<Pick<DriverPart, 'database' | 'query'>> &
-  Pick<DriverPart, 'pool' | 'libraryPool' | 'guard' | 'revoke' | 'disconnect'> {
+  Pick<DriverPart, 'pool' | 'libraryPool' | 'guard' | 'endBranch' | 'revoke' | 'disconnect'> {
   if (typeof client?.unsafe === 'function' && typeof client.options?.transform === 'object') {
     requirePostgresJs4(client)
     return {
       database: 'postgres',
       libraryPool: () => client,
       query: (tx, statement) => queryPostgresJs(client, clientOf(tx), statement),
+      endBranch: (tx) => endBranchOfPostgresJs(clientOf(tx)),
     }
   }
   if (typeof client?.execProtocol === 'function') {
@@ -90,12 +100,14 @@ function driverOf(
     pool: () => client,
     query: (tx, { text, values }) => clientOf(tx).query(text, values),
     guard: guardSession,
+    endBranch: (tx) => void endingBranches.add(tx.session),
     disconnect: (tx) => disconnectPg(clientOf(tx)),
   }
 }
 
 /** The pooled client behind each guarded client. */
 const guarded = new WeakMap<object, object>()
+const endingBranches = new WeakSet<object>()
 
 /** Changes the transaction's own session, which also protects services that find `tx` in their context. */
 function guardSession(tx: Foreign, ends: Ends): unknown {
@@ -104,7 +116,9 @@ function guardSession(tx: Foreign, ends: Ends): unknown {
   let isReleased = false
   // Drizzle sends its COMMIT and ROLLBACK through the same session.
   const isRefused = (text: string) =>
-    isReleased || (ends.transaction() && !endsTransaction(controlOf(text, 'postgres')))
+    isReleased ||
+    (endingBranches.has(tx.session) && !isBranchEnd(text)) ||
+    (ends.transaction() && !endsTransaction(controlOf(text, 'postgres')))
   tx.session.client = Object.assign(guardPg(client, isRefused), {
     release(error: unknown) {
       isReleased = true

@@ -1,7 +1,8 @@
 import type { AdapterResult, AdapterStatement } from '../../api/adapter/adapter.ts'
 import type { SendToDriver } from '../../store/engine/engine.ts'
+import { isBranchEnd } from '../../store/orm/branch-end.ts'
 import { driverErrorOf } from '../../store/orm/driver-error.ts'
-import { CommitGate } from '../../store/orm/gate.ts'
+import { CommitGate, transactionEndedError } from '../../store/orm/gate.ts'
 import { type DetectedTransaction, noTransaction } from '../../store/orm/link.ts'
 import type { Foreign } from '../../store/orm/watch.ts'
 import { type Control, returnsRows } from '../../store/sql/control.ts'
@@ -13,6 +14,9 @@ interface Open {
   readonly gate: CommitGate
   /** The number of open nested transactions, which share the id of the outermost one. */
   depth: number
+  /** The requests in flight. One request can send several statements. */
+  readonly requests: Set<Promise<unknown>>
+  isEndingBranch?: boolean
 }
 
 export async function queryPrisma(
@@ -28,13 +32,16 @@ export async function queryPrisma(
 
 /** Prisma hides its connection, so Holdfast sends raw queries and intercepts COMMIT in Prisma's engine. */
 export function ofPrisma(tx: Foreign, dialect: 'postgres' | 'sqlite'): DetectedTransaction {
-  const engine = tx._engine
   const scope = tx[SCOPE]
-  const id = scope?.txId ?? tx[Symbol.for('prisma.client.transaction.id')]
+  const id = idOf(tx)
   const stack: unknown[] | undefined = scope?.scopeState?.stack
   if (id === undefined || stack?.includes(scope.scopeId) === false) throw noTransaction(library)
-  const transactions = transactionsOf(engine)
-  const open = transactions.get(id) ?? { gate: new CommitGate(), depth: (stack?.length ?? 1) - 1 }
+  const transactions = transactionsOf(tx)
+  const open = transactions.get(id) ?? {
+    gate: new CommitGate(),
+    depth: (stack?.length ?? 1) - 1,
+    requests: new Set(),
+  }
   transactions.set(id, open)
 
   const send: SendToDriver = async ({ text, values }) => {
@@ -49,9 +56,21 @@ export function ofPrisma(tx: Foreign, dialect: 'postgres' | 'sqlite'): DetectedT
   return { link: () => ({ library, gate: open.gate, send }) }
 }
 
+function idOf(tx: Foreign): Foreign {
+  return tx[SCOPE]?.txId ?? tx[Symbol.for('prisma.client.transaction.id')]
+}
+
+export async function endBranchOfPrisma(tx: Foreign): Promise<void> {
+  const open = transactionsOf(tx).get(idOf(tx))
+  if (open === undefined) throw noTransaction(library)
+  open.isEndingBranch = true
+  await Promise.allSettled(open.requests)
+}
+
 const engines = new WeakMap<object, Map<string, Open>>()
 
-function transactionsOf(engine: Foreign): Map<string, Open> {
+function transactionsOf(tx: Foreign): Map<string, Open> {
+  const engine = tx._engine
   const known = engines.get(engine)
   if (known !== undefined) return known
   const transactions = new Map<string, Open>()
@@ -67,7 +86,22 @@ function transactionsOf(engine: Foreign): Map<string, Open> {
     const passed = open.gate.pass(control, send, async () => {})
     return control.name === undefined ? passed.finally(() => transactions.delete(id)) : passed
   }
+  watchRequests(tx._requestHandler, transactions)
   return transactions
+}
+
+/** The handler sees each request alone. The engine would get those of one tick as a batch. */
+function watchRequests(handler: Foreign, transactions: ReadonlyMap<string, Open>): void {
+  const direct = handler.request.bind(handler)
+  handler.request = (request: Foreign) => {
+    const open = transactions.get(request.transaction?.id)
+    if (open === undefined) return direct(request)
+    if (open.isEndingBranch && !isBranchEnd(request.protocolQuery.query.arguments?.query))
+      return Promise.reject(transactionEndedError())
+    const running = direct(request)
+    open.requests.add(running)
+    return running.finally(() => open.requests.delete(running))
+  }
 }
 
 function nextControl(open: Open, action: 'start' | 'commit' | 'rollback'): Control {

@@ -7,7 +7,7 @@ import { unsupportedDriver } from '../../store/orm/link.ts'
 import type { Foreign } from '../../store/orm/watch.ts'
 import { releaseLostConnections } from './drivers.ts'
 import { hiddenClient, withHiddenClient } from './hidden-client.ts'
-import { ofPrisma, queryPrisma } from './prisma-transaction.ts'
+import { endBranchOfPrisma, ofPrisma, queryPrisma } from './prisma-transaction.ts'
 
 type TransactionOf<Client> = Client extends {
   $transaction(work: (tx: infer Tx) => Foreign, options?: Foreign): Foreign
@@ -67,6 +67,7 @@ export function holdfast<Client extends { $transaction: unknown; $queryRawUnsafe
       clientOf: hiddenClient,
       query: queryPrisma,
       hidesSql: true,
+      endBranch: endBranchOfPrisma,
       find: (tx: Foreign) => (tx._engine === root._engine ? ofPrisma(tx, database) : undefined),
       poolExample: POOL_EXAMPLE,
     },

@@ -49,6 +49,8 @@ export class CommitGate {
   /** Set while Holdfast's own transaction runs a callback. Answers a statement that would end the transaction. */
   refuseEnd: (() => Promise<never>) | undefined
   #isRevoked = false
+  /** The library's transaction, while it ends as a branch of a two-phase commit. */
+  #endingBranch: Promise<unknown> | undefined
   #hooks: (() => void)[] = []
   #held: Promise<unknown> | undefined
   #tail: Promise<unknown> | undefined
@@ -65,6 +67,19 @@ export class CommitGate {
     // A library may roll back without a statement.
     const allow = (): void => {
       this.#isRevoked = false
+    }
+    ended.then(allow, allow)
+  }
+
+  get isEndingBranch(): boolean {
+    return this.#endingBranch !== undefined
+  }
+
+  /** Admits only the statements of branch-end.ts, until the library rolls back or `ended` settles. */
+  endBranch(ended: Promise<unknown>): void {
+    this.#endingBranch = ended
+    const allow = (): void => {
+      if (this.#endingBranch === ended) this.#endingBranch = undefined
     }
     ended.then(allow, allow)
   }
@@ -181,6 +196,7 @@ export class CommitGate {
   #note({ kind, name, hasMore }: Control): void {
     this.#hasRolledBack = false
     if (kind === 'begin') this.state = 'open'
+    if (kind === 'rollback') this.#endingBranch = undefined
     if (kind === 'commit' || kind === 'rollback') {
       this.state = 'idle'
       this.ends += 1

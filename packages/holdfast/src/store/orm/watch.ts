@@ -1,7 +1,8 @@
 import { controlOf } from '../sql/control.ts'
 import type { DialectName } from '../sql/dialect.ts'
 import { PIPELINED_CONTROL } from '../sql/pipelined-control.ts'
-import { CommitGate } from './gate.ts'
+import { isBranchEnd } from './branch-end.ts'
+import { CommitGate, transactionEndedError } from './gate.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: Holdfast imports no library, and reads fields that their types do not declare
 export type Foreign = any
@@ -37,11 +38,13 @@ export function watch(
   function wrapper(...given: Foreign[]): unknown {
     if (watched.get(target)?.wrapper !== wrapper) return direct(...given)
     const statement = given[at]
+    const text = statement?.text ?? statement?.sql ?? statement
+    if (gate.isEndingBranch && !isBranchEnd(text)) return refuseStatement(statement, given.at(-1))
     if (typeof statement?.submit === 'function') {
       if (statement[PIPELINED_CONTROL] !== undefined) gate.state = 'unknown'
       return direct(...given)
     }
-    const control = controlOf(statement?.text ?? statement?.sql ?? statement, dialect)
+    const control = controlOf(text, dialect)
     if (gate.tryPass(control)) return direct(...given)
     const callback = typeof given.at(-1) === 'function' ? given.pop() : undefined
     const send = async (values: unknown[]): Promise<unknown> => {
@@ -71,4 +74,12 @@ export function watch(
   watched.set(target, made)
   target[method] = wrapper
   return made
+}
+
+/** Reports that the transaction has ended, in the form that the caller of a driver's `query` expects. */
+export function refuseStatement(statement: Foreign, lastArgument: unknown): unknown {
+  if (typeof statement?.submit === 'function') throw transactionEndedError()
+  const callback = typeof lastArgument === 'function' ? lastArgument : statement?.callback
+  if (callback === undefined) return Promise.reject(transactionEndedError())
+  return queueMicrotask(() => callback(transactionEndedError()))
 }

@@ -3,8 +3,9 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { createLocks } from 'holdfast/lock'
 import { createTwoPhase } from 'holdfast/two-phase'
 import pg from 'pg'
-import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
+import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest'
 import { z } from 'zod'
+import { freshDatabase } from '#support/postgres'
 import { tcpProxy } from '#support/tcp-proxy'
 import type { Foreign } from '../../../src/store/orm/watch.ts'
 import { type Connected, connect, createTables, freshPlace, hasServer, setups } from './setups.ts'
@@ -189,5 +190,72 @@ describe.each(setups.filter(hasServer))('$version $name on $driver', (setup) => 
     await expect(transfer('undone')).rejects.toThrow('undone')
     await transfer('kept')
     expect([await a.marks(), await b.marks()]).toEqual([['kept'], ['kept']])
+  })
+})
+
+// Holdfast cannot see the statements of a custom adapter. Its reference page says so.
+const builtIn = setups.filter((setup) => hasServer(setup) && setup.name !== 'custom')
+
+describe.each(builtIn)('a branch of a two-phase commit on $version $name with $driver', (setup) => {
+  describe.each(['without', 'with'])('%s the option transaction', (option) => {
+    async function openParticipants() {
+      const [here, there] = [await freshDatabase('migrated'), await freshDatabase('migrated')]
+      const log = await connect(setup, here.url, 4)
+      const branch = await connect(setup, there.url, 4, (db) =>
+        option === 'with' ? { transaction: (work) => db.transaction(work) } : {},
+      )
+      onTestFinished(async () => {
+        for (const each of [log, branch]) await each[Symbol.asyncDispose]()
+        for (const each of [here, there]) await each.drop()
+      })
+      await Promise.all([log, branch].map(createTables))
+      return { log, branch, twoPhase: createTwoPhase(log.hf, { log: log.hf, branch: branch.hf }) }
+    }
+
+    it('refuses the statements that its work did not await', async () => {
+      const { log, branch, twoPhase } = await openParticipants()
+      let forgotten: Promise<unknown> | undefined
+      const transfer = twoPhase.transaction(async (tx) => {
+        // The constraint fails at the log's COMMIT, which follows the PREPARE of the branch.
+        await log.db.raw(tx.log, 'create table seats (n integer unique initially deferred)')
+        await log.db.raw(tx.log, 'insert into seats values (1), (1)')
+        await branch.mark(tx.branch, 'awaited')
+        const writeUntilRefused = async (loop: number) => {
+          for (let n = 0; n < 1_000; n++) await branch.mark(tx.branch, `forgotten ${loop} ${n}`)
+        }
+        forgotten = Promise.allSettled([1, 2].map(writeUntilRefused))
+      })
+      await expect(transfer).rejects.toMatchObject({ code: 'CONSTRAINT_VIOLATED' })
+      await forgotten
+      expect(await branch.marks()).toEqual([])
+      expect(
+        await branch.read('select gid from pg_prepared_xacts where database = current_database()'),
+      ).toEqual([])
+    })
+
+    it('commits together with the others, whenever such a statement fails', async () => {
+      const { log, branch, twoPhase } = await openParticipants()
+      const committed: string[] = []
+      for (const statementsBefore of [0, 1, 2, 3, 4, 5, undefined]) {
+        const name = statementsBefore === undefined ? 'no failure' : `failure after ${statementsBefore}`
+        const failLater = async (tx: Foreign) => {
+          if (statementsBefore === undefined) return
+          for (let n = 0; n < statementsBefore; n++) await branch.db.raw(tx, 'select 1')
+          await branch.db.raw(tx, 'select 1 / 0')
+        }
+        let forgotten: Promise<unknown> | undefined
+        const [{ status }] = await Promise.allSettled([
+          twoPhase.transaction(async (tx) => {
+            await log.mark(tx.log, name)
+            await branch.mark(tx.branch, name)
+            forgotten = failLater(tx.branch).catch(() => {})
+          }),
+        ])
+        await forgotten
+        if (status === 'fulfilled') committed.push(name)
+      }
+      expect([await log.marks(), await branch.marks()]).toEqual([committed, committed])
+      expect(committed).toContain('no failure')
+    })
   })
 })
