@@ -2,7 +2,6 @@
 import type { AdapterResult, AdapterStatement } from '../../api/adapter/adapter.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { unref } from '../../core/time/host-timers.ts'
-import { isBranchEnd } from '../../store/orm/branch-end.ts'
 import { transactionEndedError } from '../../store/orm/gate.ts'
 import { type Foreign, refuseStatement } from '../../store/orm/watch.ts'
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
@@ -32,23 +31,6 @@ export async function queryPostgresJs(
   const rename = (row: object) =>
     Object.fromEntries(Object.entries(row).map(([name, value]) => [toSnake(name), value]))
   return { rows: [...result].map(rename), rowCount: result.count }
-}
-
-/** Each query of postgres.js refers to the handler of its transaction. */
-const endingHandlers = new WeakSet<object>()
-const queryClasses = new WeakSet<object>()
-
-export function endBranchOfPostgresJs(tx: Foreign): void {
-  const example = tx.unsafe('') // a query is not sent until it is awaited
-  endingHandlers.add(example.handler)
-  const prototype = Object.getPrototypeOf(example)
-  if (queryClasses.has(prototype)) return
-  queryClasses.add(prototype)
-  const { run } = prototype
-  prototype.run = function (this: Foreign) {
-    const isRefused = endingHandlers.has(this.handler) && !isBranchEnd(this.strings[0])
-    return isRefused ? this.reject(transactionEndedError()) : run.call(this)
-  }
 }
 
 export async function queryPglite(

@@ -10,16 +10,9 @@ import { unsupportedDriver } from '../../store/orm/link.ts'
 import type { Foreign } from '../../store/orm/watch.ts'
 import { controlOf, endsTransaction } from '../../store/sql/control.ts'
 import { findInCallbacks } from './callback-transactions.ts'
-import {
-  endBranchOfPostgresJs,
-  guardPg,
-  queryPglite,
-  queryPostgresJs,
-  reopen,
-  requirePostgresJs4,
-  revokePglite,
-} from './drivers.ts'
+import { guardPg, queryPglite, queryPostgresJs, reopen, requirePostgresJs4, revokePglite } from './drivers.ts'
 import { watchWrites } from './outside-writes.ts'
+import { endBranchOfPostgresJs, trackSavepoints } from './postgres-js-branch.ts'
 
 const name = 'Drizzle'
 
@@ -84,6 +77,10 @@ function driverOf(
       database: 'postgres',
       libraryPool: () => client,
       query: (tx, statement) => queryPostgresJs(client, clientOf(tx), statement),
+      guard(tx) {
+        trackSavepoints(clientOf(tx))
+        return tx
+      },
       endBranch: (tx) => endBranchOfPostgresJs(clientOf(tx)),
     }
   }

@@ -5,7 +5,8 @@ import { sendThrough } from '../../api/adapter/library-session.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { findInCallbacks } from './callback-transactions.ts'
-import { endBranchOfPostgresJs, queryPostgresJs, requirePostgresJs4 } from './drivers.ts'
+import { queryPostgresJs, requirePostgresJs4 } from './drivers.ts'
+import { endBranchOfPostgresJs, trackSavepoints } from './postgres-js-branch.ts'
 
 /**
  * Connects Holdfast to postgres.js 4. Does no I/O.
@@ -44,6 +45,7 @@ export function holdfast<Types extends Record<string, unknown>>(
       libraryPool: () => sql,
       handleOf: (tx) => tx,
       hidesSql: true,
+      guard: trackSavepoints,
       endBranch: endBranchOfPostgresJs,
       transaction: (work) => sql.begin(work),
       find: findInCallbacks(name, [sql, 'begin', 'savepoint', 'begin'], (tx) => sendThrough(driver, tx)),

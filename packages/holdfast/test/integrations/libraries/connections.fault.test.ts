@@ -212,26 +212,33 @@ describe.each(builtIn)('a branch of a two-phase commit on $version $name with $d
       return { log, branch, twoPhase: createTwoPhase(log.hf, { log: log.hf, branch: branch.hf }) }
     }
 
-    it('refuses the statements that its work did not await', async () => {
-      const { log, branch, twoPhase } = await openParticipants()
-      let forgotten: Promise<unknown> | undefined
-      const transfer = twoPhase.transaction(async (tx) => {
-        // The constraint fails at the log's COMMIT, which follows the PREPARE of the branch.
-        await log.db.raw(tx.log, 'create table seats (n integer unique initially deferred)')
-        await log.db.raw(tx.log, 'insert into seats values (1), (1)')
-        await branch.mark(tx.branch, 'awaited')
-        const writeUntilRefused = async (loop: number) => {
-          for (let n = 0; n < 1_000; n++) await branch.mark(tx.branch, `forgotten ${loop} ${n}`)
-        }
-        forgotten = Promise.allSettled([1, 2].map(writeUntilRefused))
-      })
-      await expect(transfer).rejects.toMatchObject({ code: 'CONSTRAINT_VIOLATED' })
-      await forgotten
-      expect(await branch.marks()).toEqual([])
-      expect(
-        await branch.read('select gid from pg_prepared_xacts where database = current_database()'),
-      ).toEqual([])
-    })
+    it.each(['directly', 'in a savepoint'])(
+      'undoes or refuses the statements that its work did not await, %s',
+      async (where) => {
+        const { log, branch, twoPhase } = await openParticipants()
+        let forgotten: Promise<unknown> | undefined
+        const transfer = twoPhase.transaction(async (tx) => {
+          // The constraint fails at the log's COMMIT, which follows the PREPARE of the branch.
+          await log.db.raw(tx.log, 'create table seats (n integer unique initially deferred)')
+          await log.db.raw(tx.log, 'insert into seats values (1), (1)')
+          await branch.mark(tx.branch, 'awaited')
+          const keepWriting = async (on: Foreign) => {
+            for (let n = 0; n < 100; n++) await branch.mark(on, `forgotten ${n}`)
+          }
+          forgotten = Promise.allSettled(
+            where === 'directly'
+              ? [keepWriting(tx.branch), keepWriting(tx.branch)]
+              : [branch.db.nested(tx.branch, keepWriting)],
+          )
+        })
+        await expect(transfer).rejects.toMatchObject({ code: 'CONSTRAINT_VIOLATED' })
+        await forgotten
+        expect(await branch.marks()).toEqual([])
+        expect(
+          await branch.read('select gid from pg_prepared_xacts where database = current_database()'),
+        ).toEqual([])
+      },
+    )
 
     it('commits together with the others, whenever such a statement fails', async () => {
       const { log, branch, twoPhase } = await openParticipants()
