@@ -3,6 +3,7 @@ import { type Holdfast, type HoldfastOptions, holdfast, type OwnTransaction, sil
 import pg from 'pg'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { freshHoldfast } from '#support/fresh-holdfast'
+import { LONG_TTL_MS } from '#support/leases'
 import type { StoreKind } from '#support/stores'
 import { until } from '#support/wait'
 
@@ -42,7 +43,9 @@ async function openFleet(kind: StoreKind) {
   async function addWorker(slots?: number, options?: { concurrency?: number }) {
     const hf = join()
     const job = jobOf(hf, members.length - 1, options)
-    await hf.worker([job], { sagas: { concurrency: slots } }).start()
+    // All members share one event loop, and each commit on SQLite blocks it until the disk answers.
+    const lease = kind === 'sqlite' && { ttlMs: LONG_TTL_MS }
+    await hf.worker([job], { ...lease, sagas: { concurrency: slots } }).start()
     return { hf, job }
   }
   const producer = { hf: db.hf, job: jobOf(db.hf) }
