@@ -167,12 +167,17 @@ describe.each(setups.filter(hasServer))('$version $name on $driver', (setup) => 
     await observer.query('begin; lock table item')
     const blocked = on.hf.transaction((tx) => on.db.insert(tx, 1), { timeoutMs: 300 })
     await expect(blocked).rejects.toMatchObject({ code: 'TRANSACTION_TIMEOUT' })
-    const waiting = await observer.query(
-      'select from pg_locks where relation = $1::regclass and not granted and database = (select oid from pg_database where datname = current_database())',
-      ['item'],
-    )
-    await observer.query('commit')
-    expect(waiting.rowCount).toBe(0)
+    const waiting = () =>
+      observer.query(
+        'select from pg_locks where relation = $1::regclass and not granted and database = (select oid from pg_database where datname = current_database())',
+        ['item'],
+      )
+    try {
+      // The server answers a cancel request once it has signalled the session, which may not have woken yet.
+      await expect.poll(async () => (await waiting()).rowCount, { timeout: 10_000 }).toBe(0)
+    } finally {
+      await observer.query('commit')
+    }
   })
 
   it('commits and rolls back as a branch of a two-phase commit', async () => {
