@@ -193,7 +193,8 @@ export function describeCrashes(kind: Kind): void {
     )
 
     it('applies a message twice after a crash if there is no idempotency record', async () => {
-      const found = await crashWithout('idempotency record', 'inbox.consume.committed=kill@2')
+      // Only the first commit is surely a payment. The second may be the shop's, which has its records.
+      const found = await crashWithout('idempotency record', 'inbox.consume.committed=kill@1')
       expect(found.paidTwice).not.toEqual([])
     })
 
