@@ -1,3 +1,4 @@
+import { failpoints } from 'holdfast/internal/testing'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { storeKinds } from '#support/stores'
 import { until } from '#support/wait'
@@ -45,6 +46,28 @@ describe.each(storeKinds)('schedules on %s', (kind) => {
     expect(parities(deployedAtMs)).not.toContain(0)
     await next.stop()
     await until(() => parities(deployedAtMs).includes(0))
+  })
+
+  it('only the old expression applies while the new process is still starting', async () => {
+    const { url, hf: old } = await freshShop(kind)
+    const { hf: next } = openShop(url)
+    const ticks: number[] = []
+    const mail = (_: unknown, tick: Date) => void ticks.push(tick.getTime())
+    const parities = (fromMs: number) => ticks.filter((ms) => ms > fromMs).map((ms) => (ms / 1_000) % 2)
+    await old.worker([old.cron('mail', '0-58/2 * * * * *', mail)]).start()
+    const slowStart = failpoints.arm('saga.takeover', 'pause', { times: 1 })
+    onTestFinished(() => slowStart.disarm())
+    const starting = next.worker([next.cron('mail', '1-59/2 * * * * *', mail)]).start()
+    await slowStart.reached
+    const pausedAtMs = Date.now()
+    await until(() => parities(pausedAtMs).length >= 2)
+    expect(parities(pausedAtMs)).not.toContain(1)
+
+    slowStart.resume()
+    await starting
+    const startedAtMs = Date.now()
+    await until(() => parities(startedAtMs).length > 0)
+    expect(parities(startedAtMs)).not.toContain(0)
   })
 
   it('runs only the latest missed tick after a long run, and after a pause', async () => {

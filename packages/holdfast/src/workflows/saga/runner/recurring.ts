@@ -7,10 +7,13 @@
  * - During a deploy, processes disagree about the expression. Each adds itself to the row's `runners`, and the
  *   newest version with a live runner applies. If the last writer won, an old process that restarts would undo
  *   the deploy. If both applied, a mailing that was moved would be sent twice.
+ * - A runner touches its schedules only while it is live. Otherwise an older version would take them back
+ *   each time, and both would apply.
  * - A version begins when it takes over. Its earlier ticks were not missed, so they do not run.
  */
 import { isHoldfastError, isPermanent } from '../../../core/errors/errors.ts'
 import { CLOCK_TOLERANCE_MS } from '../../../core/time/clock-tolerance.ts'
+import { Wakeup } from '../../../core/time/wakeup.ts'
 import type { Activity, Life } from '../../../primitives/worker/background.ts'
 import type { Store, Transaction } from '../../../store/store.ts'
 import { runSteps } from '../../../store/transaction/steps.ts'
@@ -44,6 +47,13 @@ export interface Recurring {
   readonly isFunction?: boolean
 }
 
+interface OwnRunner {
+  /** True while the other runners count this one as live. */
+  isLive(): boolean
+  /** Called when `isReady` becomes true. */
+  onReady(): void
+}
+
 /** Between ticks, the rows are read once for this many polls of the runner: each second by default. */
 const POLLS_PER_READ = 5
 
@@ -54,6 +64,7 @@ export class Schedules {
   readonly #store: Store
   readonly #all: readonly OwnSchedule[]
   readonly #intervalMs: number
+  readonly #becameLive = new Wakeup()
 
   constructor(
     store: Store,
@@ -66,7 +77,11 @@ export class Schedules {
     this.isReady = this.#all.length === 0
   }
 
-  async run(life: Life): Promise<void> {
+  runnerBecameLive(): void {
+    this.#becameLive.notify()
+  }
+
+  async run(life: Life, runner: OwnRunner): Promise<void> {
     const { clock, stopping } = life
     const names = this.#all.map(({ name }) => name)
     const reading = life.activity('read the schedules')
@@ -84,6 +99,10 @@ export class Schedules {
       }
     }
     while (names.length > 0 && !stopping.aborted) {
+      if (!runner.isLive()) {
+        await this.#becameLive.wait(this.#intervalMs, stopping)
+        continue
+      }
       const nextAtMs = await attempt(reading, async () => {
         const rows = new Map((await readScheduleRows(this.#store, names)).map((row) => [row.name, row]))
         const readAtMs = clock.monotonic()
@@ -92,7 +111,10 @@ export class Schedules {
           const visit = async () => readAtMs + (await own.visit(rows.get(own.name), stopping))
           atMs = Math.min(atMs, await attempt(starting[i] as Activity, visit))
         }
-        this.isReady = true
+        if (!this.isReady) {
+          this.isReady = true
+          runner.onReady()
+        }
         return atMs
       })
       await clock.sleep(Math.max(1, nextAtMs - clock.monotonic()), stopping).catch(() => {})
