@@ -21,7 +21,7 @@ import { createStore } from '../store/create-store.ts'
 import type { Engine } from '../store/engine/engine.ts'
 import { migrate } from '../store/migrations/migration-runner.ts'
 import { DEFAULT_SCHEMA } from '../store/migrations/private-schema.ts'
-import { applicationTx, refuseNesting } from '../store/orm/application-tx.ts'
+import { applicationTx, callApplication, refuseNesting } from '../store/orm/application-tx.ts'
 import type { TransactionOptions } from '../store/store.ts'
 import { requireSchema } from '../store/transaction/schema-check.ts'
 import { transactionEntries } from '../store/transaction/transaction-options.ts'
@@ -313,7 +313,7 @@ export function assembleHoldfast<Tx>(
       const settings =
         given === undefined ? undefined : resolveOptions('hf.transaction', TransactionSchema, given)
       refuseNesting('hf.transaction', store)
-      return store.transaction(async (open) => work(applicationTx<Tx>(open)), {
+      return store.transaction((open) => callApplication([open], () => work(applicationTx<Tx>(open))), {
         ...settings,
         mayLackTables: true,
         application: true,

@@ -13,7 +13,7 @@ import {
   ONCE_SCOPES,
 } from '../primitives/idempotency/record-key.ts'
 import { RECORD_RETENTION_MS } from '../primitives/idempotency/tables.ts'
-import { applicationTx, refuseNesting } from '../store/orm/application-tx.ts'
+import { applicationTx, callApplication, refuseNesting } from '../store/orm/application-tx.ts'
 import { sql } from '../store/sql/sql.ts'
 import type { BegunTransaction, TransactionOptions } from '../store/store.ts'
 import { transactionEntries } from '../store/transaction/transaction-options.ts'
@@ -100,7 +100,7 @@ export async function runOnce<Tx, T>(
         throw new HoldfastError('IDEMPOTENCY_KEY_IN_USE', undefined)
       const recorded = await writeIdempotencyRecord(tx, record)
       if (recorded.kind === 'repeated') return { stored: recorded.result ?? '', isReplay: true }
-      const result = await work(applicationTx<Tx>(tx))
+      const result = await callApplication([tx], () => work(applicationTx<Tx>(tx)))
       const stored = `${hash} ${encodeResult('result of once', result, MAX_RESULT_BYTES) ?? ''}`
       storeRecordResult(tx, record, stored)
       return { stored, isReplay: false }

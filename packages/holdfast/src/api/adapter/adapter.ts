@@ -113,6 +113,8 @@ export interface BuiltInAdapter<Tx>
   guard?(tx: Tx, ends: Ends): Tx
   /** Makes `tx` refuse all but the statements of branch-end.ts. Needed if the gate does not see the library's SQL. */
   endBranch?(tx: Tx): void | Promise<void>
+  /** Makes the library forget the nested transactions that the callback has left open. */
+  abandonNested?(tx: Tx): void
   /** Opens another connection to the library's SQLite file. */
   readonly open?: (() => SqliteDatabaseLike) | undefined
   /** Builds the library's transaction on a guarded connection of the store (borrowed-client.ts). */

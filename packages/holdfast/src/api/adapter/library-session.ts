@@ -33,6 +33,7 @@ import { translateSqliteError } from '../../store/sqlite/sqlite-errors.ts'
 import type { PreparedEnd, Row } from '../../store/store.ts'
 import { runAsCallbackOf } from '../../store/transaction/enclosing-scope.ts'
 import { isRetriable } from '../../store/transaction/is-retriable.ts'
+import { LateUndo, lateUndoError } from '../../store/transaction/late-undo.ts'
 import type { OwnScope } from '../../store/transaction/own-scope.ts'
 import type { Adapter, BuiltInAdapter, OpenTransaction } from './adapter.ts'
 import { refuseEnds } from './refuse-ends.ts'
@@ -77,6 +78,7 @@ export class LibrarySession<Tx> implements Session {
   #isVerified = false
   #hasEntered = false
   #gate: CommitGate | undefined
+  #lateUndo: LateUndo | undefined
   #allowEnds: (() => void) | undefined
 
   static async begin<Tx>(opener: Opener<Tx>, options: BeginOptions): Promise<Session> {
@@ -151,6 +153,7 @@ export class LibrarySession<Tx> implements Session {
       scope.assertOpen()
       this.#gate = link?.gate
       this.#allowEnds = refuseEnds(scope, this.#gate, this.#adapter.handleOf?.(tx))
+      this.#watchLateUndo(scope)
       const endsBefore = this.#gate?.ends
       const ends = {
         callback: () => this.#isDecided,
@@ -174,8 +177,19 @@ export class LibrarySession<Tx> implements Session {
       throw error
     } finally {
       this.#isCallbackRunning = false
-      this.#allowEnds?.()
     }
+  }
+
+  #watchLateUndo(scope: OwnScope): void {
+    const gate = this.#gate
+    if (gate === undefined) return
+    // After the decision, the code of the option `transaction` may use savepoints of its own.
+    const lateUndo = new LateUndo(() => scope.hasCallbackReturned && !(this.#isDecided && this.#mayBeJoined))
+    const stop = (): void => {
+      if (gate.lateUndo === lateUndo) gate.lateUndo = undefined
+    }
+    this.#lateUndo = gate.lateUndo = lateUndo
+    this.#opened.ended.then(stop, stop)
   }
 
   async verify(mustCommit: boolean): Promise<void> {
@@ -209,8 +223,13 @@ export class LibrarySession<Tx> implements Session {
   }
 
   async commit(): Promise<void> {
+    const undone = this.#lateUndo?.error
+    if (undone !== undefined) {
+      await this.rollback()
+      throw undone
+    }
     if (this.#isQueryOnly) await this.#run('pragma query_only = off')
-    this.#isDecided = true
+    this.#decide()
     this.#revokeAtCommit()
     this.#opened.decision.resolve()
     await this.#opened.ended.catch((error: unknown) => Promise.reject(this.#translate(error, 'commit')))
@@ -247,12 +266,23 @@ export class LibrarySession<Tx> implements Session {
   async prepare(gid: string, last: Statement): Promise<StatementResult> {
     this.#gate?.endBranch(this.#opened.ended)
     await this.#adapter.endBranch?.(this.#opened.tx)
+    this.#allowEnds?.()
+    if (this.#lateUndo?.error !== undefined) throw this.#lateUndo.error
     // After a failed statement PostgreSQL would answer PREPARE TRANSACTION with ROLLBACK, but `last` fails.
     const result = await this.run({ text: markAsBranchEnd(last.text), values: last.values, prepare: false })
     await this.#send({ text: markAsBranchEnd(`prepare transaction '${gid}'`), values: [] }).catch(
       (error: unknown) => Promise.reject(this.#translate(error, 'commit')),
     )
-    return result
+    if (this.#lateUndo?.error === undefined && (await this.#isPrepared(gid))) return result
+    await this.endPrepared(gid, 'rollback')
+    throw this.#lateUndo?.error ?? lateUndoError()
+  }
+
+  /** PREPARE TRANSACTION reports no error if a statement that Holdfast cannot see has ended the transaction. */
+  async #isPrepared(gid: string): Promise<boolean> {
+    if (this.#identified?.watched?.end === 'PREPARE TRANSACTION') return true
+    const text = markAsBranchEnd(`select gid from pg_prepared_xacts where gid = '${gid}'`)
+    return (await this.#run(text)).rows.length > 0
   }
 
   endPrepared(gid: string, how: 'commit' | 'rollback'): Promise<PreparedEnd> {
@@ -270,14 +300,19 @@ export class LibrarySession<Tx> implements Session {
 
   release(): void {
     if (this.#isDecided) return
-    this.#isDecided = true
-    this.#allowEnds?.()
+    this.#decide()
     // Later writes of the callback would be autocommitted, or enter the connection's next transaction.
     // A callback that has failed can still write, from another branch of `Promise.all`.
     this.#gate?.revokeUntil(this.#opened.ended)
     if (this.#hasEntered) this.#adapter.revoke?.(this.#opened.tx)
     if (this.#isCallbackRunning) this.#adapter.disconnect?.(this.#opened.tx)
     this.#opened.decision.reject(new Error(ROLLED_BACK))
+  }
+
+  #decide(): void {
+    this.#isDecided = true
+    this.#allowEnds?.()
+    if (this.#hasEntered) this.#adapter.abandonNested?.(this.#opened.tx)
   }
 
   #run(text: string): Promise<StatementResult> {

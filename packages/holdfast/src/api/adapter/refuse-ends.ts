@@ -31,8 +31,12 @@ export function refuseEnds(scope: OwnScope, gate: CommitGate | undefined, handle
     handle[method] = (...given: Foreign[]) => {
       // MikroORM 6 would ignore a rejected promise, and wait for the end of the transaction.
       if (method === 'commit' || method === 'rollback') throw refusal()
-      if (endsTransaction(controlOf(given[0]?.text ?? given[0], scope.store.dialect.name))) throw refusal()
-      return original.apply(handle, given)
+      const control = controlOf(given[0]?.text ?? given[0], scope.store.dialect.name)
+      if (endsTransaction(control)) throw refusal()
+      gate?.lateUndo?.noteControl(control)
+      const sent = original.apply(handle, given)
+      gate?.lateUndo?.follow(sent)
+      return sent
     }
     return () => (isOwn ? Reflect.set(handle, method, original) : Reflect.deleteProperty(handle, method))
   })

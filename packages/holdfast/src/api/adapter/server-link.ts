@@ -17,7 +17,7 @@ export interface Identified {
   /** Cancels the running statement of this transaction, and never of a later one. */
   cancel(): Promise<unknown>
   /** If undefined, the transaction has the `MARK` instead. */
-  readonly watched?: WatchedTransaction
+  readonly watched: WatchedTransaction | undefined
 }
 
 /** Reaches the transactions of a library from outside, through the pool. */
@@ -61,6 +61,6 @@ export class ServerLink {
           where pid = ${pid} and extract(epoch from xact_start)::text = ${began}`,
         URGENT,
       )
-    return { cancel }
+    return { cancel, watched: find?.() }
   }
 }

@@ -114,7 +114,7 @@ function guardSession(tx: Foreign, ends: Ends): unknown {
   // Drizzle sends its COMMIT and ROLLBACK through the same session.
   const isRefused = (text: string) =>
     isReleased ||
-    (endingBranches.has(tx.session) && !isBranchEnd(text)) ||
+    (endingBranches.has(tx.session) && !isBranchEnd(text, { isReleased: ends.callback() })) ||
     (ends.transaction() && !endsTransaction(controlOf(text, 'postgres')))
   tx.session.client = Object.assign(guardPg(client, isRefused), {
     release(error: unknown) {

@@ -5,7 +5,7 @@ import { driverErrorOf } from '../../store/orm/driver-error.ts'
 import { CommitGate, transactionEndedError } from '../../store/orm/gate.ts'
 import { type DetectedTransaction, noTransaction } from '../../store/orm/link.ts'
 import type { Foreign } from '../../store/orm/watch.ts'
-import { type Control, returnsRows } from '../../store/sql/control.ts'
+import { type Control, controlOf, endsTransaction, returnsRows } from '../../store/sql/control.ts'
 
 const library = 'Prisma'
 const SCOPE = Symbol.for('prisma.client.transaction.scope_context')
@@ -16,7 +16,8 @@ interface Open {
   depth: number
   /** The requests in flight. One request can send several statements. */
   readonly requests: Set<Promise<unknown>>
-  isEndingBranch?: boolean
+  /** True once only the statements of branch-end.ts may pass. */
+  isEnding?: boolean
 }
 
 export async function queryPrisma(
@@ -63,7 +64,11 @@ function idOf(tx: Foreign): Foreign {
 export async function endBranchOfPrisma(tx: Foreign): Promise<void> {
   const open = transactionsOf(tx).get(idOf(tx))
   if (open === undefined) throw noTransaction(library)
-  open.isEndingBranch = true
+  await endRequests(open)
+}
+
+async function endRequests(open: Open): Promise<void> {
+  open.isEnding = true
   await Promise.allSettled(open.requests)
 }
 
@@ -83,7 +88,9 @@ function transactionsOf(tx: Foreign): Map<string, Open> {
     if (open === undefined) return send()
     const control = nextControl(open, action)
     // Prisma rolls back by itself if its COMMIT rejects.
-    const passed = open.gate.pass(control, send, async () => {})
+    const pass = () => open.gate.pass(control, send, async () => {})
+    const hasLateRequests = open.requests.size > 0 && open.gate.lateUndo?.isWatching()
+    const passed = control.kind === 'commit' && hasLateRequests ? endRequests(open).then(pass) : pass()
     return control.name === undefined ? passed.finally(() => transactions.delete(id)) : passed
   }
   watchRequests(tx._requestHandler, transactions)
@@ -96,9 +103,14 @@ function watchRequests(handler: Foreign, transactions: ReadonlyMap<string, Open>
   handler.request = (request: Foreign) => {
     const open = transactions.get(request.transaction?.id)
     if (open === undefined) return direct(request)
-    if (open.isEndingBranch && !isBranchEnd(request.protocolQuery.query.arguments?.query))
-      return Promise.reject(transactionEndedError())
+    const text = request.protocolQuery.query.arguments?.query
+    if (open.isEnding && !isBranchEnd(text)) return Promise.reject(transactionEndedError())
+    const { lateUndo } = open.gate
+    const control = lateUndo?.isWatching() ? controlOf(text, 'postgres') : undefined
+    if (endsTransaction(control) && !isBranchEnd(text)) return Promise.reject(transactionEndedError())
+    lateUndo?.noteControl(control)
     const running = direct(request)
+    running.catch((error: unknown) => lateUndo?.noteFailure(error))
     open.requests.add(running)
     return running.finally(() => open.requests.delete(running))
   }

@@ -66,6 +66,7 @@ export function holdfast(
       root,
       transaction: (work) => source.transaction(work),
       guard: (tx, ends) => guardManager(source, tx, ends),
+      abandonNested,
       clientOf: (tx: Foreign) => tx.queryRunner?.databaseConnection,
       async query(tx, { text, values }) {
         const { records = [], affected } = await (tx as Foreign).queryRunner.query(text, values, true)
@@ -86,6 +87,7 @@ export function holdfast(
  */
 function guardManager(source: DataSource, tx: Foreign, ends: Ends): EntityManager {
   const runner = tx.queryRunner ?? tx
+  depths.set(runner, runner.transactionDepth)
   let manager: EntityManager | undefined
   const standIn = new Proxy(runner, {
     get(_, key) {
@@ -94,11 +96,21 @@ function guardManager(source: DataSource, tx: Foreign, ends: Ends): EntityManage
       if (key === 'isReleased') return true
       return STATEMENTS.has(key) ? () => Promise.reject(transactionEndedError()) : runner[key]
     },
-    // A new entity manager registers itself with its runner.
-    set: (_, key, value) => key === 'manager' || Reflect.set(runner, key, value),
+    // A new entity manager registers itself with its runner, and a late nested transaction would change the depth.
+    set: (_, key, value) => key === 'manager' || ends.callback() || Reflect.set(runner, key, value),
   })
   manager = source.createEntityManager(standIn)
   return manager
+}
+
+/** The depth of each runner when its callback began. */
+const depths = new WeakMap<object, number>()
+
+/** TypeORM always ends the innermost transaction. The outer one would return to the pool while it is still open. */
+function abandonNested(tx: Foreign): void {
+  const runner = tx.queryRunner ?? tx
+  runner.transactionDepth = Math.min(runner.transactionDepth, depths.get(runner) ?? Infinity)
+  depths.delete(runner)
 }
 
 const STATEMENTS: ReadonlySet<unknown> = new Set([

@@ -14,6 +14,7 @@ import { asBackgroundWork } from '../../core/diagnostics/channels.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { canShareTimers, unref } from '../../core/time/host-timers.ts'
 import { Deadline } from '../../store/engine/deadline.ts'
+import { callApplication } from '../../store/orm/application-tx.ts'
 import type { BegunTransaction, Store } from '../../store/store.ts'
 import { enclosingScopes, runAsCallbackOf } from '../../store/transaction/enclosing-scope.ts'
 import type { OwnScope } from '../../store/transaction/own-scope.ts'
@@ -60,7 +61,7 @@ export async function runApplicationCode<T>(
       call(txs, code) {
         // The application's hooks hold no connection, and may wait for other background work.
         for (const tx of txs) tx.afterCommit(leave)
-        return supervise(txs as readonly OwnScope[], code, evidence)
+        return supervise(txs as readonly OwnScope[], () => callApplication(txs, code), evidence)
       },
     })
   } finally {

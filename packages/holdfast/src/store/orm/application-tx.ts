@@ -14,6 +14,13 @@ export function applicationTx<Tx>(tx: Transaction): Tx {
   return (handle ?? tx) as Tx
 }
 
+/** Runs the application's code, which works in `txs`, and notes when it has returned. See transaction/late-undo.ts. */
+export async function callApplication<T>(txs: readonly Transaction[], code: () => T): Promise<Awaited<T>> {
+  const result = await code()
+  for (const tx of txs as readonly (Transaction & Scope)[]) tx.hasCallbackReturned = true
+  return result
+}
+
 /**
  * A second transaction inside a callback would commit even if the callback's transaction rolls back. Every
  * public write without `tx` passes this check, except for locks and ids, which must outlast a rollback.

@@ -11,7 +11,8 @@ export function markAsBranchEnd(text: string): string {
   return text + MARK
 }
 
-/** True for marked statements, and for the ROLLBACK with which the library releases the connection. */
-export function isBranchEnd(text: unknown): boolean {
-  return typeof text === 'string' && (text.includes(MARK) || controlOf(text, 'postgres')?.kind === 'rollback')
+/** True for marked statements. Once Holdfast has released the branch, also true for the library's ROLLBACK. */
+export function isBranchEnd(text: unknown, { isReleased } = { isReleased: false }): boolean {
+  if (typeof text !== 'string') return false
+  return text.includes(MARK) || (isReleased && controlOf(text, 'postgres')?.kind === 'rollback')
 }

@@ -21,6 +21,8 @@ import { systemClock } from '../../core/time/clock.ts'
 import { within } from '../../core/time/timer.ts'
 import type { StatementPromise } from '../engine/statement-promise.ts'
 import { type Control, endsTransaction } from '../sql/control.ts'
+import type { LateUndo } from '../transaction/late-undo.ts'
+import { isBranchEnd } from './branch-end.ts'
 
 /**
  * Limits how long COMMIT waits for unfinished Holdfast calls. This prevents a deadlock if the application
@@ -48,6 +50,8 @@ export class CommitGate {
   readonly calls = new Set<GateCall>()
   /** Set while Holdfast's own transaction runs a callback. Answers a statement that would end the transaction. */
   refuseEnd: (() => Promise<never>) | undefined
+  /** Set while the transaction is Holdfast's own. */
+  lateUndo: LateUndo | undefined
   #isRevoked = false
   /** The library's transaction, while it ends as a branch of a two-phase commit. */
   #endingBranch: Promise<unknown> | undefined
@@ -73,6 +77,11 @@ export class CommitGate {
 
   get isEndingBranch(): boolean {
     return this.#endingBranch !== undefined
+  }
+
+  /** True if a branch is ending, and `text` is not a part of its end. */
+  isRefusedByBranch(text: unknown): boolean {
+    return this.isEndingBranch && !isBranchEnd(text, { isReleased: this.#isRevoked })
   }
 
   /** Admits only the statements of branch-end.ts, until the library rolls back or `ended` settles. */
@@ -169,6 +178,7 @@ export class CommitGate {
     const isRepeated = this.#hasRolledBack && control.kind === 'rollback'
     const hooks = control.kind === 'commit' ? this.#hooks : []
     if (control.kind === 'commit') {
+      if (this.lateUndo?.error !== undefined) return this.#refuse(this.lateUndo.error, rollBack)
       for (const { promise, isLate, isDoomed } of this.calls)
         if (promise?.failure && (isLate || isDoomed || !promise.observed))
           return this.#refuse(promise.failure.error, rollBack)
@@ -195,11 +205,13 @@ export class CommitGate {
 
   #note({ kind, name, hasMore }: Control): void {
     this.#hasRolledBack = false
+    this.lateUndo?.noteControl({ kind, name })
     if (kind === 'begin') this.state = 'open'
     if (kind === 'rollback') this.#endingBranch = undefined
     if (kind === 'commit' || kind === 'rollback') {
       this.state = 'idle'
       this.ends += 1
+      this.lateUndo = undefined
       this.calls.clear()
       this.#hooks = []
     }

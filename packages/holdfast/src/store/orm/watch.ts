@@ -1,7 +1,6 @@
 import { controlOf } from '../sql/control.ts'
 import type { DialectName } from '../sql/dialect.ts'
 import { PIPELINED_CONTROL } from '../sql/pipelined-control.ts'
-import { isBranchEnd } from './branch-end.ts'
 import { CommitGate, transactionEndedError } from './gate.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: Holdfast imports no library, and reads fields that their types do not declare
@@ -35,20 +34,26 @@ export function watch(
   // Look up the method on every call, because a tracing library might patch the prototype later.
   const direct = (...given: unknown[]) => (own ?? Object.getPrototypeOf(target)[method]).apply(target, given)
 
+  /** SQLite continues a transaction after a failed statement. */
+  function noteFailure(sent: unknown): unknown {
+    if (dialect === 'postgres') gate.lateUndo?.follow(sent)
+    return sent
+  }
+
   function wrapper(...given: Foreign[]): unknown {
     if (watched.get(target)?.wrapper !== wrapper) return direct(...given)
     const statement = given[at]
     const text = statement?.text ?? statement?.sql ?? statement
-    if (gate.isEndingBranch && !isBranchEnd(text)) return refuseStatement(statement, given.at(-1))
+    if (gate.isRefusedByBranch(text)) return refuseStatement(statement, given.at(-1))
     if (typeof statement?.submit === 'function') {
       if (statement[PIPELINED_CONTROL] !== undefined) gate.state = 'unknown'
       return direct(...given)
     }
     const control = controlOf(text, dialect)
-    if (gate.tryPass(control)) return direct(...given)
+    if (gate.tryPass(control)) return noteFailure(direct(...given))
     const callback = typeof given.at(-1) === 'function' ? given.pop() : undefined
     const send = async (values: unknown[]): Promise<unknown> => {
-      if (callback === undefined) return direct(...values)
+      if (callback === undefined) return noteFailure(direct(...values))
       return new Promise((resolve, reject) => {
         direct(...values, (error: unknown, result: unknown) => {
           if (error) reject(error)

@@ -4,6 +4,7 @@ import { BorrowedClient, borrowedClients } from '../engine/borrowed-client.ts'
 import type { Deadline } from '../engine/deadline.ts'
 import type { Membership, Session } from '../engine/engine.ts'
 import type { BegunTransaction, Flush, Store } from '../store.ts'
+import { lateUndoError } from './late-undo.ts'
 import { Scope } from './scope.ts'
 
 /** The `tx` of a transaction that Holdfast began. Each nested transaction has its own instance. */
@@ -58,6 +59,11 @@ export class OwnScope extends Scope implements ClientOwner {
     const discard = super.mark()
     const { length } = this.hooks
     return () => {
+      if (this.hasCallbackReturned) {
+        const error = lateUndoError()
+        this.doom(error)
+        throw error
+      }
       discard()
       this.hooks.splice(length)
     }

@@ -26,6 +26,8 @@ export abstract class Scope implements TransactionBase {
   readonly store: Store
   /** The library's object for this transaction, if the application has a database library. */
   handle: unknown
+  /** True once the application's callback has returned. See late-undo.ts. */
+  hasCallbackReturned = false
   readonly #statements: Statements
   #state: State = 'open'
   readonly #inFlight = new Set<StatementPromise<unknown>>()

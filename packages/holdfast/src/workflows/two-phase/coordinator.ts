@@ -27,6 +27,7 @@ import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { backoffMs } from '../../core/time/backoff.ts'
 import { deferred } from '../../core/time/deferred.ts'
+import { callApplication } from '../../store/orm/application-tx.ts'
 import type { Sql } from '../../store/sql/sql.ts'
 import type { BegunTransaction, PreparedWork, Store, Transaction } from '../../store/store.ts'
 import { isRetriable } from '../../store/transaction/is-retriable.ts'
@@ -88,7 +89,7 @@ export async function runTwoPhase<Result>(
       txs[members.indexOf(member)] = await attempt.begin(member)
     }
     await failpoint('two-phase.begun')
-    const result = await attempt.orBranchFailure(work(txs))
+    const result = await attempt.orBranchFailure(callApplication(txs, () => work(txs)))
     await failpoint('two-phase.worked')
     const branches = await attempt.prepareAll()
     await attempt.decide(branches)

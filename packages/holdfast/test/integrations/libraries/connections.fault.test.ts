@@ -1,14 +1,18 @@
 /** The faults of a server and a pool, for every adapter that has them. */
+import { writeFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createLocks } from 'holdfast/lock'
 import { createTwoPhase } from 'holdfast/two-phase'
 import pg from 'pg'
 import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest'
 import { z } from 'zod'
+import { tempFolder } from '#support/files'
 import { freshDatabase } from '#support/postgres'
 import { tcpProxy } from '#support/tcp-proxy'
 import type { Foreign } from '../../../src/store/orm/watch.ts'
 import { type Connected, connect, createTables, freshPlace, hasServer, setups } from './setups.ts'
+
+type Delay = (tx: Foreign) => Promise<void>
 
 const FAST = { initialDelayMs: 5, maxDelayMs: 50 }
 
@@ -217,57 +221,87 @@ describe.each(builtIn)('a branch of a two-phase commit on $version $name with $d
       return { log, branch, twoPhase: createTwoPhase(log.hf, { log: log.hf, branch: branch.hf }) }
     }
 
-    it.each(['directly', 'in a savepoint'])(
-      'undoes or refuses the statements that its work did not await, %s',
-      async (where) => {
+    const places = ['directly', 'in a savepoint']
+    if (setup.name === 'postgres.js') places.push('from a file', 'after a savepoint')
+
+    it.each(places)('undoes or refuses the statements that its work did not await, %s', async (where) => {
+      const { log, branch, twoPhase } = await openParticipants()
+      const folder = tempFolder('branch')
+      onTestFinished(() => folder.remove())
+      writeFileSync(folder.file('mark.sql'), "insert into marks (name) values ('from a file')")
+      let forgotten: Promise<unknown> | undefined
+      const transfer = twoPhase.transaction(async (tx) => {
+        // The constraint fails at the log's COMMIT, which follows the PREPARE of the branch.
+        await log.db.raw(tx.log, 'create table seats (n integer unique initially deferred)')
+        await log.db.raw(tx.log, 'insert into seats values (1), (1)')
+        await branch.mark(tx.branch, 'awaited')
+        const keepWriting = async (on: Foreign) => {
+          for (let n = 0; n < 100; n++) await branch.mark(on, `forgotten ${n}`)
+        }
+        const keepReading = async () => {
+          for (let n = 0; n < 100; n++) await tx.branch.file(folder.file('mark.sql'))
+        }
+        if (where === 'directly')
+          forgotten = Promise.allSettled([keepWriting(tx.branch), keepWriting(tx.branch)])
+        else if (where === 'from a file') forgotten = Promise.allSettled([keepReading(), keepReading()])
+        else if (where === 'in a savepoint')
+          forgotten = Promise.allSettled([branch.db.nested(tx.branch, keepWriting)])
+        else
+          await branch.db.nested(tx.branch, async (inner) => {
+            forgotten = Promise.allSettled([keepWriting(inner)])
+          })
+      })
+      // A nested transaction rolls back when its statement is refused, which can fail the branch first.
+      const code =
+        where === 'in a savepoint' ? /CONSTRAINT_VIOLATED|TRANSACTION_STATE/ : /CONSTRAINT_VIOLATED/
+      await expect(transfer).rejects.toMatchObject({ code: expect.stringMatching(code) })
+      await forgotten
+      expect(await branch.marks()).toEqual([])
+      expect(
+        await branch.read('select gid from pg_prepared_xacts where database = current_database()'),
+      ).toEqual([])
+    })
+
+    /** Each of these undoes writes after `delay`, which sends some statements. */
+    const undoings: Record<string, (on: Connected, tx: Foreign, delay: Delay) => Promise<unknown>> = {
+      fails: ({ db }, tx, delay) => delay(tx).then(() => db.raw(tx, 'select 1 / 0')),
+      'is a ROLLBACK': ({ db }, tx, delay) => delay(tx).then(() => db.raw(tx, 'rollback')),
+      'rolls back to its savepoint': async ({ db }, tx, delay) =>
+        db.nested(tx, async (inner) => {
+          await delay(inner)
+          throw new Error('undone')
+        }),
+    }
+
+    it.each(Object.entries(undoings))(
+      'commits together with the others, whenever such a statement %s',
+      async (_, undo) => {
         const { log, branch, twoPhase } = await openParticipants()
-        let forgotten: Promise<unknown> | undefined
-        const transfer = twoPhase.transaction(async (tx) => {
-          // The constraint fails at the log's COMMIT, which follows the PREPARE of the branch.
-          await log.db.raw(tx.log, 'create table seats (n integer unique initially deferred)')
-          await log.db.raw(tx.log, 'insert into seats values (1), (1)')
-          await branch.mark(tx.branch, 'awaited')
-          const keepWriting = async (on: Foreign) => {
-            for (let n = 0; n < 100; n++) await branch.mark(on, `forgotten ${n}`)
+        const committed: string[] = []
+        for (const statementsBefore of [0, 1, 2, 3, 4, 5, undefined]) {
+          const name = statementsBefore === undefined ? 'no failure' : `failure after ${statementsBefore}`
+          const delay = async (tx: Foreign) => {
+            for (let n = 0; n < (statementsBefore ?? 0); n++)
+              await Promise.allSettled([branch.db.raw(tx, 'select 1')])
           }
-          forgotten = Promise.allSettled(
-            where === 'directly'
-              ? [keepWriting(tx.branch), keepWriting(tx.branch)]
-              : [branch.db.nested(tx.branch, keepWriting)],
-          )
-        })
-        await expect(transfer).rejects.toMatchObject({ code: 'CONSTRAINT_VIOLATED' })
-        await forgotten
-        expect(await branch.marks()).toEqual([])
-        expect(
-          await branch.read('select gid from pg_prepared_xacts where database = current_database()'),
-        ).toEqual([])
+          let forgotten: Promise<unknown> | undefined
+          const [{ status }] = await Promise.allSettled([
+            twoPhase.transaction(async (tx) => {
+              await log.mark(tx.log, name)
+              await branch.mark(tx.branch, name)
+              if (statementsBefore !== undefined) forgotten = undo(branch, tx.branch, delay).catch(() => {})
+            }),
+          ])
+          await forgotten
+          if (status === 'fulfilled') committed.push(name)
+        }
+        expect([await log.marks(), await branch.marks()]).toEqual([committed, committed])
+        expect(committed).toContain('no failure')
+        // Recovery would report a branch without a receipt as lost.
+        expect(await branch.read('select id from holdfast.holdfast_two_phase_receipt')).toHaveLength(
+          committed.length,
+        )
       },
     )
-
-    it('commits together with the others, whenever such a statement fails', async () => {
-      const { log, branch, twoPhase } = await openParticipants()
-      const committed: string[] = []
-      for (const statementsBefore of [0, 1, 2, 3, 4, 5, undefined]) {
-        const name = statementsBefore === undefined ? 'no failure' : `failure after ${statementsBefore}`
-        const failLater = async (tx: Foreign) => {
-          if (statementsBefore === undefined) return
-          for (let n = 0; n < statementsBefore; n++) await branch.db.raw(tx, 'select 1')
-          await branch.db.raw(tx, 'select 1 / 0')
-        }
-        let forgotten: Promise<unknown> | undefined
-        const [{ status }] = await Promise.allSettled([
-          twoPhase.transaction(async (tx) => {
-            await log.mark(tx.log, name)
-            await branch.mark(tx.branch, name)
-            forgotten = failLater(tx.branch).catch(() => {})
-          }),
-        ])
-        await forgotten
-        if (status === 'fulfilled') committed.push(name)
-      }
-      expect([await log.marks(), await branch.marks()]).toEqual([committed, committed])
-      expect(committed).toContain('no failure')
-    })
   })
 })
