@@ -165,6 +165,7 @@ export class LibrarySession<Tx> implements Session {
       owners.set(scope.handle as object, scope)
       const result = await inContext(work)
       scope.assertOpen()
+      this.#lateUndo?.allowSavepoints()
       await inContext(() => this.#adapter.flush?.(tx))
       if (!this.#isVerified) await this.verify(true)
       return result
@@ -183,7 +184,7 @@ export class LibrarySession<Tx> implements Session {
   #watchLateUndo(scope: OwnScope): void {
     const gate = this.#gate
     if (gate === undefined) return
-    // After the decision, the code of the option `transaction` may use savepoints of its own.
+    // After the decision, the code of the option `transaction` may handle failures of its own.
     const lateUndo = new LateUndo(() => scope.hasCallbackReturned && !(this.#isDecided && this.#mayBeJoined))
     const stop = (): void => {
       if (gate.lateUndo === lateUndo) gate.lateUndo = undefined
@@ -267,6 +268,7 @@ export class LibrarySession<Tx> implements Session {
     this.#gate?.endBranch(this.#opened.ended)
     await this.#adapter.endBranch?.(this.#opened.tx)
     this.#allowEnds?.()
+    this.#lateUndo?.forbidSavepoints()
     if (this.#lateUndo?.error !== undefined) throw this.#lateUndo.error
     // After a failed statement PostgreSQL would answer PREPARE TRANSACTION with ROLLBACK, but `last` fails.
     const result = await this.run({ text: markAsBranchEnd(last.text), values: last.values, prepare: false })

@@ -89,7 +89,7 @@ function transactionsOf(tx: Foreign): Map<string, Open> {
     const control = nextControl(open, action)
     // Prisma rolls back by itself if its COMMIT rejects.
     const pass = () => open.gate.pass(control, send, async () => {})
-    const hasLateRequests = open.requests.size > 0 && open.gate.lateUndo?.isWatching()
+    const hasLateRequests = open.requests.size > 0 && open.gate.lateUndo !== undefined
     const passed = control.kind === 'commit' && hasLateRequests ? endRequests(open).then(pass) : pass()
     return control.name === undefined ? passed.finally(() => transactions.delete(id)) : passed
   }
@@ -110,7 +110,9 @@ function watchRequests(handler: Foreign, transactions: ReadonlyMap<string, Open>
     if (endsTransaction(control) && !isBranchEnd(text)) return Promise.reject(transactionEndedError())
     lateUndo?.noteControl(control)
     const running = direct(request)
-    running.catch((error: unknown) => lateUndo?.noteFailure(error))
+    // A request that began before the callback returned can also send a statement afterwards.
+    if (lateUndo?.isWatching()) lateUndo.follow(running)
+    else running.catch(() => lateUndo?.follow(running))
     open.requests.add(running)
     return running.finally(() => open.requests.delete(running))
   }

@@ -53,6 +53,7 @@ export class CommitGate {
   /** Set while the transaction is Holdfast's own. */
   lateUndo: LateUndo | undefined
   #isRevoked = false
+  #revokedUntil: Promise<unknown> | undefined
   /** The library's transaction, while it ends as a branch of a two-phase commit. */
   #endingBranch: Promise<unknown> | undefined
   #hooks: (() => void)[] = []
@@ -68,9 +69,10 @@ export class CommitGate {
   /** Refuses the statements that queue up behind the coming COMMIT or ROLLBACK, because each would commit by itself. */
   revokeUntil(ended: Promise<unknown>): void {
     this.#isRevoked = true
-    // A library may roll back without a statement.
+    this.#revokedUntil = ended
+    // A library may roll back without a statement. By then, the connection may be in its next transaction.
     const allow = (): void => {
-      this.#isRevoked = false
+      if (this.#revokedUntil === ended) this.#isRevoked = false
     }
     ended.then(allow, allow)
   }
@@ -178,7 +180,12 @@ export class CommitGate {
     const isRepeated = this.#hasRolledBack && control.kind === 'rollback'
     const hooks = control.kind === 'commit' ? this.#hooks : []
     if (control.kind === 'commit') {
-      if (this.lateUndo?.error !== undefined) return this.#refuse(this.lateUndo.error, rollBack)
+      const { lateUndo } = this
+      while (lateUndo?.running.size) {
+        this.state = 'idle' // refuses further statements
+        await Promise.all(lateUndo.running)
+      }
+      if (lateUndo?.error !== undefined) return this.#refuse(lateUndo.error, rollBack)
       for (const { promise, isLate, isDoomed } of this.calls)
         if (promise?.failure && (isLate || isDoomed || !promise.observed))
           return this.#refuse(promise.failure.error, rollBack)

@@ -1,3 +1,4 @@
+import { deferred } from '../../core/time/deferred.ts'
 import { controlOf } from '../sql/control.ts'
 import type { DialectName } from '../sql/dialect.ts'
 import { PIPELINED_CONTROL } from '../sql/pipelined-control.ts'
@@ -34,9 +35,23 @@ export function watch(
   // Look up the method on every call, because a tracing library might patch the prototype later.
   const direct = (...given: unknown[]) => (own ?? Object.getPrototypeOf(target)[method]).apply(target, given)
 
-  /** SQLite continues a transaction after a failed statement. */
-  function noteFailure(sent: unknown): unknown {
-    if (dialect === 'postgres') gate.lateUndo?.follow(sent)
+  function sendAndFollow(given: Foreign[]): unknown {
+    const { lateUndo } = gate
+    // SQLite continues a transaction after a failed statement.
+    if (dialect !== 'postgres' || !lateUndo?.isWatching()) return direct(...given)
+    const callback = given.at(-1)
+    if (typeof callback !== 'function') {
+      const sent = direct(...given)
+      lateUndo.follow(sent)
+      return sent
+    }
+    const answered = deferred<void>()
+    const sent = direct(...given.slice(0, -1), (error: unknown, result: unknown) => {
+      if (error) answered.reject(error)
+      else answered.resolve()
+      callback(error, result)
+    })
+    lateUndo.follow(answered.promise)
     return sent
   }
 
@@ -50,15 +65,15 @@ export function watch(
       return direct(...given)
     }
     const control = controlOf(text, dialect)
-    if (gate.tryPass(control)) return noteFailure(direct(...given))
+    if (gate.tryPass(control)) return sendAndFollow(given)
     const callback = typeof given.at(-1) === 'function' ? given.pop() : undefined
     const send = async (values: unknown[]): Promise<unknown> => {
-      if (callback === undefined) return noteFailure(direct(...values))
+      if (callback === undefined) return sendAndFollow(values)
       return new Promise((resolve, reject) => {
-        direct(...values, (error: unknown, result: unknown) => {
-          if (error) reject(error)
-          else resolve(result)
-        })
+        sendAndFollow([
+          ...values,
+          (error: unknown, result: unknown) => (error ? reject(error) : resolve(result)),
+        ])
       })
     }
     const passed = gate.pass(

@@ -7,28 +7,51 @@ import { HoldfastError } from '../../core/errors/errors.ts'
 import type { Control } from '../sql/control.ts'
 
 export class LateUndo {
-  /** Set once writes may have been undone. */
-  error: Error | undefined
   /** Returns true from the callback's return until the end of Holdfast's transaction. */
   readonly isWatching: () => boolean
+  /** The late statements in flight. These promises never reject. */
+  readonly running = new Set<Promise<unknown>>()
+  #undone: Error | undefined
+  #failed: Error | undefined
+  /** The savepoints that follow Holdfast's last write, each with the failure that preceded it. */
+  #harmless: Map<string | undefined, Error | undefined> | undefined
 
   constructor(isWatching: () => boolean) {
     this.isWatching = isWatching
   }
 
+  /** Defined if writes may have been undone. */
+  get error(): Error | undefined {
+    return this.#undone ?? this.#failed
+  }
+
+  /** Call it after Holdfast's last write. The library's hooks may then use savepoints of their own. */
+  allowSavepoints(): void {
+    this.#harmless = new Map()
+  }
+
+  /** Call it before a further write. */
+  forbidSavepoints(): void {
+    this.#harmless = undefined
+  }
+
   noteControl(control: Control | undefined): void {
-    const isUndo = control?.kind === 'rollback' || control?.kind === 'rollback-to'
-    if (isUndo && !control.name?.startsWith('holdfast_')) this.noteFailure(undefined)
+    if (control === undefined || !this.isWatching() || control.name?.startsWith('holdfast_')) return
+    const { kind, name } = control
+    if (kind === 'savepoint') this.#harmless?.set(name, this.#failed)
+    else if (kind === 'rollback-to' && this.#harmless?.has(name)) this.#failed = this.#harmless.get(name)
+    else if (kind === 'rollback-to' || kind === 'rollback') this.#undone ??= lateUndoError()
   }
 
   /** Notes if a late statement fails. Ignores lazy promises, because a listener would start them. */
   follow(sent: unknown): void {
-    if (this.isWatching() && sent instanceof Promise && sent.constructor === Promise)
-      sent.catch((error: unknown) => this.noteFailure(error))
-  }
-
-  noteFailure(cause: unknown): void {
-    if (this.isWatching()) this.error ??= lateUndoError(cause)
+    if (!this.isWatching() || !(sent instanceof Promise) || sent.constructor !== Promise) return
+    const finish = (): void => void this.running.delete(followed)
+    const followed = sent.then(finish, (cause: unknown) => {
+      this.#failed ??= lateUndoError(cause)
+      finish()
+    })
+    this.running.add(followed)
   }
 }
 

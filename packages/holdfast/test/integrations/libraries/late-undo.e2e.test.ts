@@ -6,7 +6,7 @@ import { z } from 'zod'
 import { deferred } from '../../../src/core/time/deferred.ts'
 import type { Foreign } from '../../../src/store/orm/watch.ts'
 import type { Library } from './libraries.ts'
-import { type Connected, connect, createTables, freshPlace, hasServer, setups } from './setups.ts'
+import { type Connected, connect, createTables, freshPlace, hasServer, needsPool, setups } from './setups.ts'
 
 type Undo = (db: Library, tx: Foreign, wait: () => Promise<void>) => PromiseLike<unknown>
 
@@ -79,6 +79,41 @@ describe.each(variants)('$version $name on $driver with $option', (setup) => {
     expect(await on.marks(name)).toEqual(first.status === 'fulfilled' ? [name] : [])
     expect([await pay(), await on.marks(name)]).toEqual(['paid', [name]])
   })
+
+  it('reports no success if a statement fails while COMMIT is on its way', async () => {
+    // Without the option `pool`, Holdfast does not see the reply to COMMIT.
+    const bare = needsPool(setup) ? on.db.connect({ ...on.options, pool: undefined }) : undefined
+    onTestFinished(() => bare?.close())
+    for (const [i, hf] of [on.hf, ...(bare ? [bare] : [])].entries()) {
+      for (const statementsBefore of [0, 1, 2, 3, 4]) {
+        const name = `racing ${i} ${statementsBefore}`
+        const failLater = async (tx: Foreign) => {
+          for (let n = 0; n < statementsBefore; n++) await on.db.raw(tx, 'select 1')
+          await on.db.raw(tx, 'select * from missing')
+        }
+        let forgotten: Promise<unknown> | undefined
+        const [{ status }] = await Promise.allSettled([
+          hf.transaction(async (tx) => {
+            await on.mark(tx, name)
+            forgotten = failLater(tx).catch(() => {})
+          }),
+        ])
+        await forgotten
+        expect(await on.marks(name)).toEqual(status === 'fulfilled' ? [name] : [])
+      }
+    }
+  })
+
+  if (setup.name === 'typeorm' && hasServer(setup))
+    it('lets a hook before COMMIT recover from a failed nested transaction', async () => {
+      const beforeTransactionCommit = ({ manager }: Foreign) =>
+        manager.transaction((inner: Foreign) => inner.query('select * from missing')).catch(() => {})
+      const { subscribers } = on.db.root.dataSource ?? on.db.root.connection
+      subscribers.push({ beforeTransactionCommit })
+      onTestFinished(() => void subscribers.pop())
+      await on.hf.transaction((tx) => on.mark(tx, 'hook'))
+      expect(await on.marks('hook')).toEqual(['hook'])
+    })
 
   it.each(['returns', 'throws'])(
     'ends a transaction whose callback %s while a nested one is open',
