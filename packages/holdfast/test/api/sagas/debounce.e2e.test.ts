@@ -185,24 +185,29 @@ describe('a debounced start and a runner on postgres', () => {
 
   it('starts a new saga if the start has waited for the commit of the claim', async () => {
     const { hf, url, ran, index, worker } = await setUp('postgres', 1)
-    const waiting = (count: number) =>
+    const waiting = (lock: string) =>
       until(async () => {
-        const text =
-          "select 1 from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'"
-        return (await hf.transaction((tx) => tx.query(text))).length >= count
+        const text = 'select 1 from pg_stat_activity where datname = current_database() and wait_event = $1'
+        return (await hf.transaction((tx) => tx.query(text, [lock]))).length > 0
       })
+    // The claim waits in this trigger after it has marked the saga as begun.
+    await hf.transaction(async (tx) => {
+      await tx.execute(`create function hold_claim() returns trigger language plpgsql
+        as $$ begin perform pg_advisory_xact_lock(1); return null; end $$`)
+      await tx.execute(`create trigger hold_claim after update on holdfast.holdfast_saga
+        for each row when (old.begun < new.begun) execute function hold_claim()`)
+    })
     await index.start(hf, 'a1')
     const picked = pauseAt('saga.picked')
     const drained = worker.drain()
     await picked.reached
     const started = deferred<unknown>()
     await openShop(url).hf.transaction(async (tx) => {
-      // The claim reads this table after it has marked the saga as begun.
-      await tx.execute('lock table holdfast.holdfast_saga_call')
+      await tx.query('select pg_advisory_xact_lock(1)')
       picked.resume()
-      await waiting(1)
+      await waiting('advisory')
       started.resolve(index.start(hf, 'a2'))
-      await waiting(2)
+      await waiting('transactionid')
     })
     await Promise.all([started.promise, drained])
     await worker.drain()
