@@ -229,6 +229,18 @@ it.each(['another process', 'a worker', 'a worker, one by one'])(
   },
 )
 
+/** The polls of the runner, of the queue, and of the drain for due work and for pauses. */
+const POLL = /^with fleet |queue_step|^select 1 as found |^select name from \S+ where scope = \$1$/
+
+/** Counts equal polls once, because a drain repeats them every 10 ms. Polls for different kinds are not equal. */
+function countStatements(calls: readonly (readonly unknown[])[]): number {
+  const identities = calls.map(([statement], i) => {
+    const { text = '', values } = statement as Partial<pg.QueryConfig>
+    return POLL.test(text) ? `${text} ${values}` : i
+  })
+  return new Set(identities).size
+}
+
 it('needs few statements to start or drain a worker with 60 kinds', async () => {
   const fleet = await openFleet('postgres')
   const hf = fleet.join()
@@ -236,12 +248,12 @@ it('needs few statements to start or drain a worker with 60 kinds', async () => 
   using query = vi.spyOn(pg.Client.prototype, 'query')
   const worker = hf.worker(jobs)
   await worker.start()
-  expect(query.mock.calls.length).toBeLessThanOrEqual(60)
+  expect(countStatements(query.mock.calls)).toBeLessThanOrEqual(60)
   await worker.stop()
   await jobs[7]?.start(hf, -1)
   query.mockClear()
   await hf.worker(jobs).drain()
-  expect(query.mock.calls.length).toBeLessThanOrEqual(100)
+  expect(countStatements(query.mock.calls)).toBeLessThanOrEqual(80)
   expect(fleet.begun).toHaveLength(1)
 })
 
