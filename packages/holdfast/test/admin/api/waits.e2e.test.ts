@@ -1,10 +1,11 @@
 /** Each wait has a reason and an action. Uses only the public API. */
 
+import { silentLog } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'
 import { createLocks } from 'holdfast/lock'
 import { advance } from 'holdfast/testing'
 import pg from 'pg'
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, vi } from 'vitest'
 import { inThisRun, storeKinds } from '#support/stores'
 import { ACTIONS, READS } from '../../../src/admin/studio/protocol.ts'
 import { commandSections } from '../../../src/cli/commands.ts'
@@ -48,9 +49,10 @@ describe.each(inThisRun(storeKinds))('waits on %s', (kind) => {
   })
 
   it('pauses a consumer and a kind of saga in all processes, and resumes them', async () => {
-    const first = await freshShop(kind)
+    const log = { ...silentLog, info: vi.fn() }
+    const first = await freshShop(kind, { log })
     const [process] = await Promise.all(
-      [first, openShop(first.url)].map(async ({ hf, orders }) => {
+      [first, openShop(first.url, { log })].map(async ({ hf, orders }) => {
         const job = hf.saga('mail', (s) => s.transaction('send', (tx) => record(tx, 'mail')))
         await hf.worker([job, orders.consumer('kitchen', { placed: (tx) => record(tx, 'ticket') })]).start()
         return { job }
@@ -64,6 +66,12 @@ describe.each(inThisRun(storeKinds))('waits on %s', (kind) => {
         ({ scope, name }) => !scope.endsWith('/members') && name !== 'mover',
       )
     await expect.poll(held, { interval: 100 }).toEqual([])
+    // The saga runners learn of the pause in their own polls, and release no lease.
+    const pausedRunners = () =>
+      log.info.mock.calls.filter(
+        ([line, fields]) => line === 'paused by an operator' && fields.scope === 'saga/mail',
+      )
+    await expect.poll(pausedRunners).toHaveLength(2)
     await process?.job.start(hf, undefined, { id: 'm' })
     await hf.transaction((tx) => orders.publish(tx, 'placed', { id: 'a', n: 1 }))
     await expect.poll(async () => (await admin.find('a')).messages[0]?.why).toContain('paused')
