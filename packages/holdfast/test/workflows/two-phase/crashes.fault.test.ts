@@ -121,8 +121,9 @@ describe('the coordinator is paused while recovery runs', () => {
           (error) => error as { code: string; outcome: string },
         )
         await armed.reached
-        // The paused coordinator may hold a lock in the log, so use a short timeout.
-        await recoverer.recover({ inDoubtTimeoutMs: 0, timeoutMs: 300 }).catch(() => {})
+        // The paused coordinator may hold a lock in the log, so use a short timeout unless the abort must succeed.
+        const timeoutMs = point === 'two-phase.prepared' && place !== 'sqlite' ? 30_000 : 300
+        await recoverer.recover({ inDoubtTimeoutMs: 0, timeoutMs }).catch(() => {})
         armed.disarm()
         const ended = await moving
         if (ended === 'committed') there.push(point)

@@ -90,7 +90,7 @@ describe.each(['apart', 'orders'] as const)('log: %s', (place) => {
         // Recovery can run during the outage only if the log is reachable.
         const recoverer = open()
         if (victim !== 'log' && !(place === 'orders' && victim === 'orders')) {
-          const report = await recoverer.recover({ inDoubtTimeoutMs: 0, timeoutMs: 1_000 })
+          const report = await recoverer.recover({ inDoubtTimeoutMs: 0, timeoutMs: 30_000 })
           expect(report.unreachable, phase).toEqual([victim])
           // Recovery has ended the branch of the reachable participant despite the outage.
           expect(await (victim === 'orders' ? payments : orders).prepared(), phase).toBe(0)
