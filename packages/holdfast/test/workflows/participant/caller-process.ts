@@ -20,7 +20,7 @@ const { at, url, name, step, stopAt } = JSON.parse(process.argv[2] as string) as
 const print = (line: object): void => void process.stdout.write(`${JSON.stringify({ name, ...line })}\n`)
 
 // The timeout limits how long a suspended process can hold row locks.
-const opened = openStoreAt(at, { idle_in_transaction_session_timeout: 700 })
+const opened = openStoreAt(at, stopAt === undefined ? {} : { idle_in_transaction_session_timeout: 700 })
 const { store } = opened
 const lease = await until(() =>
   acquireLease(store, { scope: 'sagas', name: 'order-1', owner: name, ttlMs: LONG_TTL_MS }),

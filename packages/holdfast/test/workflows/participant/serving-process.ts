@@ -9,7 +9,7 @@ import { stepRoute } from '../../../src/workflows/participant/http/answer-step.t
 import { createParticipant } from '../../../src/workflows/participant/participant.ts'
 
 const { at, stopAt } = JSON.parse(process.argv[2] as string) as { at: string; stopAt?: string }
-const { store } = openStoreAt(at, { idle_in_transaction_session_timeout: 700 })
+const { store } = openStoreAt(at, stopAt === undefined ? {} : { idle_in_transaction_session_timeout: 700 })
 if (stopAt !== undefined) failpoints.arm(stopAt, 'stop', { times: 1 })
 const step = toNodeHandler(
   stepRoute(createParticipant(store, 'default'), {
