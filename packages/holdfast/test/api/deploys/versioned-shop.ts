@@ -13,6 +13,7 @@ export function versionedShop(url: string, version: number) {
       await orders.publish(tx, 'paid', id)
     })
     if (version === 2 && s.patched('fraud')) await s.transaction('check', (tx) => record(tx, `check ${id}`))
+    if (id === 'preorder') await s.receive('in stock')
     await s.sleep('pack', 1_000)
     await s.transaction('ship', (tx) => record(tx, `ship ${id}`))
   })
