@@ -28,7 +28,9 @@ describe.each(storeKinds)('a worker on %s', (kind) => {
       },
       cancelled: (tx, { n }) => record(tx, `cancelled ${n}`),
     })
-    const worker = hf.worker([hold, consumer, hf.cron('yearly', '@yearly', (tx) => record(tx, 'tick'))])
+    // The tick is months away on every date, so only the last jump reaches it.
+    const yearly = `0 0 1 ${new Date(Date.now() + 180 * DAY_MS).getUTCMonth() + 1} *`
+    const worker = hf.worker([hold, consumer, hf.cron('yearly', yearly, (tx) => record(tx, 'tick'))])
     const place = () =>
       hf.once({ scope: 'ann', key: 'k' }, async (tx) => {
         await orders.publish(tx, 'placed', { id: 'a', n: 1 })
