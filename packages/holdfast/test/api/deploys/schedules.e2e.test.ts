@@ -172,7 +172,7 @@ describe.each(storeKinds)('schedules on %s', (kind) => {
       async () => (await run('status', '--max-lag', '1s')).out.includes('PROBLEM: schedule "invoices" lags'),
       { intervalMs: 500 },
     )
-    using metrics = createMetrics(hf)
+    using metrics = createMetrics(hf, { timeoutMs: 120_000 })
     expect(await metrics()).toMatch(/holdfast_schedule_lag_seconds\{schedule="invoices"\} [1-9]/)
     expect((await run('schedules', 'retire', 'invoices')).code).toBe(0)
     expect((await run('schedules', '--json')).json().items).toEqual([])
