@@ -3,7 +3,11 @@
 import pg from 'pg'
 import { describe, expect, it } from 'vitest'
 import { createOutbox } from '#support/message-engines'
+import { startPostgres } from '#support/postgres-server'
+import { openStoreAt } from '#support/store-at'
+import { migrations } from '../../../src/admin/tables/index.ts'
 import { directBroker } from '../../../src/messaging/broker/direct/direct-broker.ts'
+import { migrate } from '../../../src/store/migrations/migration-runner.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { relayAll } from '../idle.ts'
@@ -37,6 +41,12 @@ describe('after 20,000 messages on postgres', () => {
   }
 
   it('the table is empty, and does not grow from round to round', async () => {
+    // PostgreSQL reuses an empty index page only after all older transactions of the server have ended. On
+    // the shared server, one open transaction of another test would make the table grow in every round.
+    await using server = await startPostgres()
+    await using own = openStoreAt(server.url)
+    ;({ store, at } = own)
+    await migrate(store, migrations)
     let handled = 0
     const broker = directBroker({ handle: () => handled++ })
     const sizes: number[] = []
@@ -52,8 +62,7 @@ describe('after 20,000 messages on postgres', () => {
       sizes.push(await bytes())
     }
     expect(handled).toBe(MESSAGES)
-    // PostgreSQL reuses an empty index page only after all older transactions have ended, including those of
-    // other tests on the same server. The table may therefore grow in some rounds, but not in all.
+    // The table grows in the first rounds, until a later vacuum has freed the empty index pages.
     expect(Math.max(...sizes), `sizes ${sizes}`).toBeLessThanOrEqual((sizes[0] as number) * (ROUNDS / 2))
     expect(await countRows(store, 'outbox_later')).toBe(0)
   })
