@@ -53,11 +53,10 @@ describeWith(await redisServer(), 'Redis', (url) => {
     const client = connect()
     const locks = locksOn(redisLocks(client, { prefix: prefix() }))
     await (await locks.acquire('warm')).release()
-    const calls = async () =>
-      Number(/cmdstat_evalsha:calls=(\d+)/.exec(await client.info('commandstats'))?.[1] ?? 0)
-    const before = await calls()
+    // The statistics of the shared server would include the calls of other test files.
+    using sent = vi.spyOn(client, 'sendCommand')
     await (await locks.acquire('a')).release()
-    expect((await calls()) - before).toBe(2)
+    expect(sent.mock.calls.map(([{ name }]) => name)).toEqual(['evalsha', 'evalsha'])
   })
 
   it('hands a lock to the next caller of the process with one write', async () => {
