@@ -1,6 +1,6 @@
 import { holdfast } from 'holdfast'
 import pg from 'pg'
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest'
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { type FreshPool, freshPool } from '#support/postgres'
 import { postgres } from '#support/store-engines'
 import { type TcpProxy, tcpProxy } from '#support/tcp-proxy'
@@ -26,11 +26,11 @@ const put = (tx: Pick<Store, 'execute'>, id: number) => tx.execute(sql`insert in
 const ids = async (): Promise<number[]> =>
   (await direct.query<{ id: number }>('select id from item order by id')).map((row) => row.id)
 
-/** Counts the other backends of this database that are not idle. */
+/** Counts the other client backends of this database that are not idle. */
 const busyBackends = async (): Promise<number> => {
   const { rows } = await database.pool.query(
     `select count(*)::int as n from pg_stat_activity
-      where datname = current_database() and pid <> pg_backend_pid() and state <> 'idle'`,
+      where datname = current_database() and pid <> pg_backend_pid() and state <> 'idle' and backend_type = 'client backend'`,
   )
   return rows[0].n
 }
@@ -39,6 +39,19 @@ const lockWaits = async (): Promise<number> => {
     `select count(*)::int as n from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'`,
   )
   return rows[0].n
+}
+
+/** Returns a timeout that expires on request. A short one could expire before the transaction has a connection. */
+function manualTimeout(): { timeoutMs: number; expire(): void } {
+  const timeoutMs = 654_321
+  const timers = vi.spyOn(globalThis, 'setTimeout')
+  onTestFinished(() => timers.mockRestore())
+  return {
+    timeoutMs,
+    expire() {
+      for (const [fire, ms] of timers.mock.calls) if (ms === timeoutMs) setImmediate(fire)
+    },
+  }
 }
 
 describe('a connection failure around COMMIT', () => {
@@ -128,13 +141,16 @@ describe('a connection failure around COMMIT', () => {
   })
 
   it('reports COMMIT_UNKNOWN if no reply arrives within timeoutMs', async () => {
+    const { timeoutMs, expire } = manualTimeout()
     onCommit = () => {
       proxy.blackHole('down')
       return undefined
     }
-    const error = await attempt({ timeoutMs: 300 })
-    expect(error).toMatchObject({ ...UNKNOWN, cause: { code: 'TRANSACTION_TIMEOUT' } })
+    const failed = attempt({ timeoutMs })
     await expect.poll(ids).toEqual([1])
+    expire()
+    const error = await failed
+    expect(error).toMatchObject({ ...UNKNOWN, cause: { code: 'TRANSACTION_TIMEOUT' } })
   })
 
   it('reports COMMIT_UNKNOWN with the abort reason as cause if aborted during COMMIT', async () => {
@@ -151,11 +167,13 @@ describe('a connection failure around COMMIT', () => {
   })
 
   it('reports COMMIT_UNKNOWN while the transaction is still open on the server', async () => {
+    const { timeoutMs, expire } = manualTimeout()
     onCommit = () => {
       proxy.blackHole() // drops COMMIT, so the transaction stays open on the server
+      expire()
       return undefined
     }
-    const error = await attempt({ timeoutMs: 300 })
+    const error = await attempt({ timeoutMs })
     expect(error).toMatchObject(UNKNOWN)
     await proxy.close()
     expect(await ids()).toEqual([])
@@ -222,13 +240,15 @@ describe('a connection failure around COMMIT', () => {
   })
 
   it('times out and discards the connection if the server stops replying', async () => {
+    const { timeoutMs, expire } = manualTimeout()
     const failed = store.transaction(
       async (tx) => {
         await put(tx, 1)
         proxy.blackHole()
+        expire()
         await put(tx, 2)
       },
-      { timeoutMs: 200 },
+      { timeoutMs },
     )
     await expect(failed).rejects.toMatchObject({ code: 'TRANSACTION_TIMEOUT', outcome: 'not-applied' })
     expect(pool.totalCount).toBe(0)
@@ -255,15 +275,17 @@ describe('cancelling a statement on the server', () => {
     }, options)
 
   it.each([
-    ['a timeout', { timeoutMs: 150 }, { code: 'TRANSACTION_TIMEOUT' }],
-    ['an abort', undefined, { message: 'stop' }],
-  ] as const)('%s cancels the blocked statement and releases its locks', async (_name, given, expected) => {
+    ['a timeout', { code: 'TRANSACTION_TIMEOUT' }],
+    ['an abort', { message: 'stop' }],
+  ] as const)('%s cancels the blocked statement and releases its locks', async (cause, expected) => {
     const release = await holdRow()
     const abort = new AbortController()
-    const failed = stuck(given ?? { signal: abort.signal })
+    const { timeoutMs, expire } = manualTimeout()
+    const failed = stuck(cause === 'a timeout' ? { timeoutMs } : { signal: abort.signal })
     const ended = expect(failed).rejects.toMatchObject(expected)
     await until(async () => (await lockWaits()) === 1)
-    if (given === undefined) abort.abort(new Error('stop'))
+    if (cause === 'a timeout') expire()
+    else abort.abort(new Error('stop'))
     await ended
     expect(await lockWaits()).toBe(0)
     // Only the connection that holds the row lock is still busy.
@@ -321,9 +343,10 @@ describe('cancelling a statement on the server', () => {
       connect: async () => Object.assign(await pool.connect(), { port: 1 }),
     })
     const release = await holdRow()
-    const failed = store.transaction((tx) => tx.execute('update item set n = 1 where id = 1'), {
-      timeoutMs: 100,
-    })
+    const { timeoutMs, expire } = manualTimeout()
+    const failed = store.transaction((tx) => tx.execute('update item set n = 1 where id = 1'), { timeoutMs })
+    await until(async () => (await lockWaits()) === 1)
+    expire()
     await expect(failed).rejects.toMatchObject({ code: 'TRANSACTION_TIMEOUT' })
     expect(pool.totalCount).toBe(0)
     await release()
