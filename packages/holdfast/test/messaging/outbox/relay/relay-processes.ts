@@ -209,7 +209,11 @@ export function describeRelayZombies(kind: StoreKind): void {
           ...SHORT_LEASES,
           ...(locksStay ? { PGAPPNAME: 'zombie' } : IDLE_TIMEOUT),
         })
-        await until(async () => (await holders()).size === 1, { what: 'a holder' })
+        // The first, empty read already reaches `outbox.relay.read`, so the leases may have expired by now.
+        await until(async () => (await holders()).size === 1 || isStopped(zombie.pid), {
+          what: 'a holder',
+          intervalMs: 50,
+        })
         const publishing = publish(400)
         await until(() => isStopped(zombie.pid), { what: 'the process to freeze' })
         await publishing
