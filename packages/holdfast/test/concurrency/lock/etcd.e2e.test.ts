@@ -28,7 +28,8 @@ describeWith(await etcdServer(), 'etcd', (url) => {
         },
       }
     },
-    { ttlMs: 2_000, tooShortMs: 1_999, rounds: 4 },
+    // A longer lease would slow the semaphore test, whose waiter finds the free permit only when it renews.
+    { ttlMs: 2_000, longTtlMs: 6_000, tooShortMs: 1_999, rounds: 4 },
   )
 
   it('show and list report the remaining time of each lease, rounded up to whole seconds', async () => {
