@@ -184,7 +184,7 @@ export class LibrarySession<Tx> implements Session {
   #watchLateUndo(scope: OwnScope): void {
     const gate = this.#gate
     if (gate === undefined) return
-    // After the decision, the code of the option `transaction` may handle failures of its own.
+    // After the decision, the code of the option `transaction` may catch its own errors.
     const lateUndo = new LateUndo(() => scope.hasCallbackReturned && !(this.#isDecided && this.#mayBeJoined))
     const stop = (): void => {
       if (gate.lateUndo === lateUndo) gate.lateUndo = undefined

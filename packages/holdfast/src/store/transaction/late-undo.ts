@@ -25,7 +25,7 @@ export class LateUndo {
     return this.#undone ?? this.#failed
   }
 
-  /** Call it after Holdfast's last write. The library's hooks may then use savepoints of their own. */
+  /** Call it after Holdfast's last write. The library's hooks may then use their own savepoints. */
   allowSavepoints(): void {
     this.#harmless = new Map()
   }
