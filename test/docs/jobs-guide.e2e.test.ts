@@ -6,7 +6,6 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { createAdmin } from 'holdfast/admin'
 import { advance } from 'holdfast/testing'
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { linkPackages, root } from '#support/checkout'
@@ -64,7 +63,8 @@ it.each(storeKinds)('runs each example on %s', async (kind) => {
     `create table hooks as select '${url}' as url, '' as last_error`,
     'create table imports (id text primary key, done integer)',
     'create table pages (text text)',
-    'create table digests (customer text, every_ms bigint, next_at_ms bigint)',
+    'create table users (name text, digest text)',
+    'create table invoices (job_id text)',
   ])
     await fresh.query(statement)
 
@@ -102,25 +102,28 @@ it.each(storeKinds)('runs each example on %s', async (kind) => {
   await jobs.sendNewsletter(['ada@example.org', 'bob@example.com'])
   expect(await printedAfter(0)).toEqual(['mailed bob@example.com', 'mailed ada@example.org'])
 
-  await fresh.query("insert into imports values ('resumed', 1)")
-  await importPages.start(hf, ['one', 'two', 'three'], { id: 'resumed' })
+  await jobs.invoice.start(hf, ['ada', 'bob'])
+  await advance(hf.worker([jobs.invoice]), 0)
+  expect((await printedAfter(MINUTE, jobs.mailWorker)).sort()).toEqual([
+    'mailed ada at attempt 2',
+    'mailed bob at attempt 2',
+  ])
+
+  await importPages.start(hf, ['one', 'two'])
   const primes = await countPrimes.start(hf, 100)
   await worker.drain()
   expect([await fresh.query('select text from pages'), await primes.result()]).toEqual([
-    [{ text: 'two' }, { text: 'three' }],
+    [{ text: 'one' }, { text: 'two' }],
     25,
   ])
 
   // Each jump of the clock leaves one tick to run.
-  const scheduled = hf.worker([jobs.digests, digest])
-  const { nowMs } = await createAdmin(hf).now()
-  await fresh.query(
-    `insert into digests values ('ada', ${HOUR}, ${nowMs + HOUR}), ('bob', ${24 * HOUR}, ${nowMs + 2 * HOUR})`,
-  )
-  expect(await printedAfter(30 * MINUTE, scheduled)).toEqual([])
-  expect(await printedAfter(HOUR, scheduled)).toEqual(['digest for ada'])
-  expect((await printedAfter(5 * HOUR, scheduled)).sort()).toEqual(['digest for ada', 'digest for bob'])
-  expect(await printedAfter(MINUTE, scheduled)).toEqual([])
+  const scheduled = hf.worker([digest])
+  await jobs.setDigest('ada', '0 9 * * *', 'Europe/Berlin')
+  await jobs.setDigest('bob', '@hourly', 'UTC')
+  expect((await printedAfter(25 * HOUR, scheduled)).sort()).toEqual(['digest for ada', 'digest for bob'])
+  await jobs.setDigest('bob', null, 'UTC')
+  expect(await printedAfter(25 * HOUR, scheduled)).toEqual(['digest for ada'])
   expect(await printedAfter(24 * HOUR, hf.worker([jobs.nightly]))).toEqual([
     expect.stringMatching(/^report of .*T0[12]:00/),
   ])

@@ -35,6 +35,7 @@ export const APPLICATION_TABLES = `
 
 export const ENCODER_SLOTS = 2
 export const MAX_ATTEMPTS = 3
+export const RECEIPT_STEPS = ['receipt head', 'receipt line', 'receipt total']
 const retry = { maxAttempts: MAX_ATTEMPTS, initialDelayMs: 20, maxDelayMs: 300 }
 const patient = { maxAttempts: 1_000, initialDelayMs: 200, maxDelayMs: 1_500 }
 /** Longer than any saga of a timeline, as the guide demands for participants. */
@@ -131,11 +132,19 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
     compensate: (tx, input) => note(tx, (input as Ticket).subject, (input as Ticket).step, 'compensate'),
   })
 
-  /** Returns the work of a plain step: a call of a service that detects duplicates by their key. */
+  /**
+   * Returns the work of a plain step: a call of a service that detects duplicates by their key. If its reply is lost, the
+   * step tries to note that, and fails with an error of Holdfast instead.
+   */
   const external =
     ({ id, isHeavy }: Order, step: string, phase: string, fails = 'never') =>
     ({ key, caller, signal }: { key: string; caller: string; signal: AbortSignal }) =>
-      call({ subject: id, step, fails, isHeavy, effect: { phase, key, caller } }, signal)
+      call({ subject: id, step, fails, isHeavy, effect: { phase, key, caller } }, signal).catch(
+        async (error) => {
+          if (error.message === 'the reply is lost') await encode.get('missing').state()
+          throw error
+        },
+      )
 
   /** The ledger knows the effect as `name`. The saga knows the call as `callName`, which can repeat. */
   function runStep(
@@ -226,9 +235,10 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
 
   async function payOut(s: Context, order: Order, pay: Step): Promise<void> {
     const reserve = external(order, 'reserve', 'do')
+    const key = s.id()
     const sellers = await s.step(
       'reserve',
-      (context) => reserve(context).then(() => sellersOf(context.key)),
+      (context) => reserve({ ...context, key }).then(() => sellersOf(key)),
       {
         retry,
         timeoutMs: DAY_MS,
@@ -264,6 +274,16 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
   const child = hf.saga('child', async (s, { order, steps }: { order: Order; steps: Step[] }) => {
     for (const step of steps) await runStep(s, order, step)
   })
+  // Its first attempt writes other things than the later ones, and in another order.
+  const receipt = hf.job(
+    'receipt',
+    async (id: string, { attempt, transaction, signal }) => {
+      for (const step of attempt === 1 ? RECEIPT_STEPS.slice(1) : RECEIPT_STEPS.toReversed())
+        await transaction(step, (tx) => note(tx, id, step))
+      await call({ subject: `receipt of ${id}`, step: 'send', fails: 'once' }, signal)
+    },
+    { retry: patient, retentionMs },
+  )
   const sagas = {
     checkout: hf.saga('checkout', runProgram, { retentionMs }),
     job: hf.saga('job', runProgram, {
@@ -295,6 +315,7 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
       sagas.checkout,
       sagas.job,
       child,
+      receipt,
       replies,
       consumer('billing', 'billing', retry),
       consumer(version.mailConsumer, 'mail', patient),
@@ -320,6 +341,7 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
       await note(tx, id, 'request')
       await orders.publish(tx, 'placed', { id, customer, isPoison }, { id, delayMs })
       await sagas[order.saga].start(tx, order, { id, ...(timeoutMs && { timeoutMs }) })
+      await receipt.start(tx, id)
       await beforeCommit?.(tx)
       return id
     })

@@ -1,6 +1,6 @@
 /** Judges a ledger by docs/explanation/guarantees.md. It does no I/O, and shares no code with the engines. */
 import { type Node, stepsOf } from '../../packages/holdfast/test/workflows/saga/program.ts'
-import { MAX_ATTEMPTS } from './application.ts'
+import { MAX_ATTEMPTS, RECEIPT_STEPS } from './application.ts'
 import {
   type Effect,
   had,
@@ -62,7 +62,7 @@ function* duplicates(record: OrderRecord, { effects }: Outcome): Generator<Findi
 }
 
 function* delivery(record: OrderRecord, { ledger, effects, deadLetters }: Outcome): Generator<Finding> {
-  for (const step of ['request', ...CONSUMERS]) {
+  for (const step of ['request', ...RECEIPT_STEPS, ...CONSUMERS]) {
     if (effects.some((e) => e.step === step) || (step === 'crm' && record.sentAtMs <= ledger.crmSinceMs))
       continue
     const actions = record.actions.flatMap((one) => (one.step?.includes(step) ? one.action : []))

@@ -58,6 +58,12 @@ export const ACTIONS: Record<ActionName, Act> = {
     act(production, { action: 'consumers.release', filter: { name: 'archive' } }),
   'schedules.retire': (production) =>
     act(production, { action: 'schedules.retire', filter: { name: 'sweep' } }),
+  async 'schedules.pause'(production) {
+    await act(production, { action: 'schedules.pause', filter: { name: 'sweep' } })
+    await act(production, { action: 'schedules.resume', filter: { name: 'sweep' } })
+  },
+  'schedules.resume': (production) =>
+    act(production, { action: 'schedules.resume', filter: { name: 'sweep' } }),
   async 'consumers.remove'(production) {
     const removed = await act(production, { action: 'consumers.remove', filter: { name: 'crm' } })
     if (removed.length > 0) production.ledger.crmSinceMs = Number.POSITIVE_INFINITY

@@ -1,14 +1,15 @@
 // The front door for applications without a database library. The entry points of the libraries, such as
 // holdfast/drizzle, export their own `holdfast`.
 
+export type { CronOptions } from './api/cron.ts'
 export { type DatabaseBrokerOptions, databaseBroker } from './api/database-broker.ts'
 export type { ClientRecord } from './api/handle-record.ts'
 export type { Holdfast, HoldfastOptions, TxOf } from './api/holdfast.ts'
 export type { WorkDefinition } from './api/internals.ts'
-export type { JobContext, JobDefinition, JobOptions, JobStartOptions } from './api/job.ts'
+export type { JobDefinition, JobOptions, JobStartOptions } from './api/job.ts'
 export type { OnceRequest } from './api/once.ts'
 export { holdfast } from './api/open-url.ts'
-export type { CronOptions, SagaDefinition, SagaOptions } from './api/saga.ts'
+export type { SagaDefinition, SagaOptions, ScheduleOptions } from './api/saga.ts'
 export { defineSagaReplies, replyToSaga, type SagaCommandContext, sagaHandler } from './api/saga-messages.ts'
 export type {
   BatchConsumerOptions,
@@ -51,4 +52,5 @@ export type {
   StepOptions,
 } from './workflows/saga/definition.ts'
 export type { SagaHandle, StartedHandle } from './workflows/saga/handle.ts'
+export type { JobContext } from './workflows/saga/job-context.ts'
 export type { SagaState } from './workflows/saga/journal/rows.ts'

@@ -26,17 +26,12 @@ import type { TransactionOptions } from '../store/store.ts'
 import { requireSchema } from '../store/transaction/schema-check.ts'
 import { transactionEntries } from '../store/transaction/transaction-options.ts'
 import type { SagaContext } from '../workflows/saga/definition.ts'
+import type { JobContext } from '../workflows/saga/job-context.ts'
+import { type CronOptions, type CronWork, defineCron } from './cron.ts'
 import { type AnyHoldfast, INTERNALS, type Internals, type WorkDefinition } from './internals.ts'
-import { defineJob, type JobContext, type JobDefinition, type JobOptions } from './job.ts'
+import { defineJob, type JobDefinition, type JobOptions } from './job.ts'
 import { OnceOptions, type OnceRequest, type OnceSettings, once } from './once.ts'
-import {
-  type CronOptions,
-  type CronWork,
-  defineCron,
-  defineSaga,
-  type SagaDefinition,
-  type SagaOptions,
-} from './saga.ts'
+import { defineSaga, type SagaDefinition, type SagaOptions } from './saga.ts'
 import { defineTopic, type Events, type Topic, type TopicDefinition } from './topic.ts'
 import { createWorker, type Worker } from './worker.ts'
 import type { WorkerOptions } from './worker-options.ts'
@@ -113,7 +108,8 @@ export interface Holdfast<Tx> extends AnyHoldfast {
   /**
    * Defines a background job. Start it in your own transaction, and it runs if and only if that transaction commits.
    *
-   * `work` runs at least once: again after an error or a crash, always with the same `key`. A process begins no attempt
+   * `work` runs at least once: again after an error or a crash, always with the same `key`. Write to your database
+   * with the `transaction` of its context, which commits once. A process begins no attempt
    * while an earlier one is still running there within its time limit. A job is a saga with one step, so it has the
    * same handle, limits and commands.
    *
@@ -127,8 +123,8 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    */
   job<Input = undefined, Output = void>(
     name: string,
-    work: (input: Input, context: JobContext) => Output | PromiseLike<Output>,
-    options?: JobOptions<Input>,
+    work: (input: Input, context: JobContext<Tx>) => Output | PromiseLike<Output>,
+    options?: JobOptions<Input, Tx>,
   ): JobDefinition<Tx, Input, Stored<Output>>
   /**
    * Defines a schedule. At each tick, `work` commits exactly once, however many workers run it. Runs do

@@ -9,7 +9,7 @@ import type { Outbox } from '../messaging/outbox/outbox.ts'
 import type { Background } from '../primitives/worker/background.ts'
 import type { NamedStores, Store } from '../store/store.ts'
 import type { AnySaga } from '../workflows/saga/definition.ts'
-import type { Recurring } from '../workflows/saga/runner/recurring.ts'
+import type { DeclaredSchedule } from '../workflows/saga/runner/declared-schedules.ts'
 
 export { INTERNALS, WORK }
 
@@ -61,7 +61,7 @@ export interface DefinedWork {
   /** A consumer that only `handle` feeds. */
   readonly unsubscribed?: DefinedConsumer
   readonly saga?: AnySaga
-  readonly recurring?: Recurring
+  readonly schedule?: DeclaredSchedule
   /** Only `createShards` reads it. By default, work runs in the store that created it. */
   readonly runsIn?: 'home' | 'every store' | 'store of key'
   /** Other background work. `create` returns it without starting it. */

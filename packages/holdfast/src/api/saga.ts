@@ -1,11 +1,10 @@
 import * as v from 'valibot'
-import { checkArguments, isFunction, isName, show } from '../core/validation/arguments.ts'
+import { type Check, checkArguments, isFunction, isName } from '../core/validation/arguments.ts'
 import type { Stored } from '../core/validation/codec.ts'
 import {
   ageMs,
   count,
   delay,
-  durationMs,
   type EntriesOf,
   FOREVER_MS,
   functionOf,
@@ -18,15 +17,15 @@ import {
 import type { StandardSchemaV1 } from '../core/validation/standard-schema.ts'
 import { refuseNesting } from '../store/orm/application-tx.ts'
 import { stepsIn } from '../store/orm/call-in.ts'
-import type { AnyTransaction } from '../store/store.ts'
-import { runSteps, wait } from '../store/transaction/steps.ts'
-import { CallSchema } from '../workflows/saga/calls/perform.ts'
-import type { AnySaga, SagaContext, StartOptions, StepOptions } from '../workflows/saga/definition.ts'
+import type { AnyTransaction, Transaction } from '../store/store.ts'
+import { runSteps, type Steps, wait } from '../store/transaction/steps.ts'
+import type { AnySaga, SagaContext, StartOptions } from '../workflows/saga/definition.ts'
 import { type SagaHandle, type StartedHandle, sagaHandle } from '../workflows/saga/handle.ts'
 import type { Started } from '../workflows/saga/insert-starts.ts'
 import { SAGA_ID_LENGTH_MAX, WAIT_MAX_MS } from '../workflows/saga/journal/rows.ts'
+import { isCron } from '../workflows/saga/journal/ticks.ts'
 import { standardSchema } from '../workflows/saga/journal/value.ts'
-import { canParse } from '../workflows/saga/runner/ticks.ts'
+import { removeSchedule, SCHEDULE_ID_LENGTH_MAX, setSchedule } from '../workflows/saga/set-schedule.ts'
 import {
   prepareMany,
   prepareStart,
@@ -42,7 +41,8 @@ import { INTERNALS, WORK } from './internals.ts'
 export interface SagaOptions<Input> {
   /**
    * A saga fails with SAGA_TIMEOUT, and compensates, if it has neither ended nor reached its pivot this long after it
-   * was due. Time spent waiting for a worker or a limit counts. Default: no limit.
+   * was due. Time spent waiting for a worker or a limit counts. With `debounce`, the time counts from when a worker
+   * begins the saga. Default: no limit.
    */
   readonly timeoutMs?: number
   /**
@@ -50,6 +50,11 @@ export interface SagaOptions<Input> {
    * to keep the sagas forever. Default: 30 days.
    */
   readonly retentionMs?: number | false
+  /**
+   * Replaces `retentionMs` for a saga that gave up, so that an operator can still see and retry it. A refusal or a
+   * cancellation is no such failure. Default: `retentionMs`, and at least 30 days.
+   */
+  readonly failureRetentionMs?: number | false
   /** Validates the input when the saga is started. Default: no validation. */
   readonly schema?: StandardSchemaV1<unknown, Input>
   /**
@@ -57,7 +62,10 @@ export interface SagaOptions<Input> {
    * limit.
    */
   readonly concurrency?: number
-  /** The maximum number that run concurrently in one worker, for example to protect its memory. Default: no limit. */
+  /**
+   * The maximum number that run concurrently in one worker. Default: 10, or the largest of `concurrency`,
+   * `concurrencyPerKey` and the worker's `sagas.concurrency`.
+   */
   readonly concurrencyPerWorker?: number
   /**
    * Groups sagas for `concurrencyPerKey`, `rate`, lists and erasure, for example by customer. Returns up to 400
@@ -112,6 +120,7 @@ const sagaRetentionMs = v.optional(
 
 export const SagaSchema = v.object({
   retentionMs: sagaRetentionMs,
+  failureRetentionMs: sagaRetentionMs,
   timeoutMs: v.optional(ageMs),
   schema: v.optional(standardSchema),
   concurrency: v.optional(limitSize),
@@ -138,6 +147,21 @@ export const StartSchema = v.object({
   delayMs: v.optional(delay(WAIT_MAX_MS)),
   timeoutMs: v.optional(ageMs),
 } satisfies EntriesOf<StartOptions>)
+
+export interface ScheduleOptions {
+  /** Identifies the schedule among those of its definition, such as the id of a customer. At most 200 characters. */
+  readonly id: string
+  /** A cron expression with five or six fields, or a shortcut such as `@daily`. */
+  readonly cron: string
+  /** An IANA time zone, such as `Europe/Berlin`. Default: UTC. */
+  readonly timezone?: string | undefined
+}
+
+const ScheduleSchema = v.object({
+  id: storedName(SCHEDULE_ID_LENGTH_MAX),
+  cron: storedName(200),
+  timezone: v.optional(storedName(100), 'UTC'),
+} satisfies EntriesOf<ScheduleOptions>)
 
 /** The result of `hf.saga`. Add it to the list of a worker. Any process can start it. */
 export interface SagaDefinition<Tx, Input, Output, Options = StartOptions> extends WorkDefinition {
@@ -181,6 +205,30 @@ export interface SagaDefinition<Tx, Input, Output, Options = StartOptions> exten
    * ```
    */
   run(input: Input, options?: Options): Promise<Output>
+  /**
+   * Creates a schedule that starts the saga with `input` at each tick, or replaces the schedule with this `id`. That takes
+   * effect if and only if `tx` commits. If you have no other writes, pass `hf`.
+   *
+   * Each tick runs once, in any worker that has this definition. Runs do not overlap: after a long run, a pause or an
+   * outage, only the latest missed tick runs. A changed expression has no earlier ticks. The runs obey the definition's
+   * limits, and get the `context` of this call.
+   *
+   * @throws PAYLOAD_INVALID or CONFIG_INVALID before anything is written
+   * @example
+   * ```ts
+   * await hf.transaction((tx) => checkout.schedule(tx, order, { id: order.id, cron: '0 9 1 * *', timezone: 'Europe/Berlin' }))
+   * ```
+   */
+  schedule(tx: Tx | AnyHoldfast, input: Input, options: ScheduleOptions): Promise<void>
+  /**
+   * Removes the schedule with this `id`, if and only if `tx` commits. Returns false if it did not exist. A run that has
+   * already started goes on.
+   * @example
+   * ```ts
+   * await checkout.unschedule(hf, order.id)
+   * ```
+   */
+  unschedule(tx: Tx | AnyHoldfast, id: string): Promise<boolean>
   /**
    * Returns the handle of a saga that any process may have started. Does no I/O. If the id belongs to
    * another definition, the handle's methods throw SAGA_NOT_FOUND.
@@ -237,6 +285,15 @@ export function createDefinition<Tx, Input, Output, Options>(
     checkTarget(call, target)
     return startedHandle(await startAlone(store, saga, input, resolveStart(call, start)))
   }
+  /** Runs the steps in `tx`, or in a transaction of their own if `tx` is `hf`. */
+  function inTransaction<T>(call: string, tx: unknown, steps: (open: Transaction) => Steps<T>): Promise<T> {
+    const target = targetOf(tx)
+    if (target === undefined) return stepsIn(tx as AnyTransaction, { subject: call, store }, steps)
+    return (async () => {
+      checkTarget(call, target)
+      return store.transaction(async (open) => runSteps(steps(open)), { isolation: 'read-committed' })
+    })()
+  }
   const prepareItems = (items: unknown) => prepareMany(store, saga, items, resolveStart)
   return {
     [WORK]: { owner, saga },
@@ -261,6 +318,21 @@ export function createDefinition<Tx, Input, Output, Options>(
       })
     },
     run: async (input, start) => (await startOn(owner, input, start, `run of ${kind} "${name}"`)).result(),
+    schedule(tx, input, given) {
+      const call = `schedule of ${kind} "${name}"`
+      return inTransaction(call, tx, function* (open) {
+        const schedule = resolveOptions(call, ScheduleSchema, given)
+        checkArguments(call, mayBeScheduled(saga), isCron(schedule.cron, schedule.timezone))
+        yield* setSchedule(open, yield* wait(prepareStart(store, saga, input, {})), schedule)
+      })
+    },
+    unschedule(tx, id) {
+      const call = `schedule of ${kind} "${name}"`
+      return inTransaction(call, tx, (open) => {
+        checkArguments(call, isName('the id', id, SCHEDULE_ID_LENGTH_MAX))
+        return removeSchedule(open, name, id)
+      })
+    },
     get(id) {
       checkArguments(`${kind}.get`, isName('id', id, 500))
       return handleOf(id, false)
@@ -268,60 +340,9 @@ export function createDefinition<Tx, Input, Output, Options>(
   }
 }
 
-export interface CronOptions
-  extends Pick<StepOptions<undefined, void>, 'retry' | 'timeoutMs'>,
-    Pick<SagaOptions<Date>, 'retentionMs'> {
-  /** An IANA time zone, such as `Europe/Berlin`. Default: UTC. */
-  readonly timezone?: string
-}
-
-const CronSchema = v.object({
-  retentionMs: sagaRetentionMs,
-  timezone: v.optional(storedName(100)),
-  retry: CallSchema.entries.retry,
-  timeoutMs: v.optional(durationMs()),
-} satisfies EntriesOf<CronOptions>)
-
-/** A schedule runs a transaction, or starts a job or a saga whose input is the tick. */
-export type CronWork<Tx> = ((tx: Tx, tick: Date) => unknown) | SagaDefinition<Tx, Date, unknown, never>
-
-export function defineCron<Tx>(
-  owner: Internals,
-  name: string,
-  cron: string,
-  work: CronWork<Tx>,
-  options: CronOptions = {},
-): WorkDefinition {
-  const subject = 'hf.cron'
-  const given = typeof work === 'function' ? undefined : work?.[WORK]
-  checkArguments(
-    subject,
-    isName('the name', name, 100),
-    typeof work === 'function' ||
-      (given?.owner === owner && given.saga !== undefined) ||
-      'the work must be a function or a saga of the same hf',
+export function mayBeScheduled({ kind, options }: AnySaga): Check {
+  return (
+    (options.debounce ?? options.uniqueKey) === undefined ||
+    `a schedule cannot start a ${kind} that has debounce or uniqueKey`
   )
-  const { retentionMs } = resolveOptions(subject, CronSchema, options)
-  const { timezone, retentionMs: _, ...step } = options
-  checkArguments(
-    subject,
-    given === undefined ||
-      (step.retry ?? step.timeoutMs) === undefined ||
-      'set retry and timeoutMs on the steps of the saga',
-    given === undefined || retentionMs === undefined || 'set retentionMs on the saga',
-    (given?.saga?.options.debounce ?? given?.saga?.options.uniqueKey) === undefined ||
-      'a schedule cannot start a saga that has debounce or uniqueKey',
-    canParse(cron, timezone) || `cannot read the cron expression ${show(cron)} or the timezone`,
-  )
-  const run = work as (tx: unknown, tick: Date) => unknown
-  const saga: AnySaga = given?.saga ?? {
-    name,
-    kind: 'saga',
-    options: { retentionMs },
-    isLimited: false,
-    code: (s, tick: Date) => s.transaction('run', async (tx) => void (await run(tx, tick)), step),
-  }
-  return {
-    [WORK]: { owner, saga, recurring: { name, cron, timezone, saga, isFunction: given === undefined } },
-  }
 }

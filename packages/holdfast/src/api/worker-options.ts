@@ -69,7 +69,7 @@ export function resolveWorkerOptions(all: readonly DefinedWork[], given?: Worker
     owner: options.owner,
     ttlMs: options.sagas.ttlMs ?? options.ttlMs,
     sagas: [...new Set(all.flatMap(({ saga }) => saga ?? []))],
-    recurring: all.flatMap(({ recurring }) => recurring ?? []),
+    schedules: all.flatMap(({ schedule }) => schedule ?? []),
   }
   return { ...options, sagas }
 }

@@ -159,8 +159,8 @@ function checkDefinitions(owner: Internals, definitions: readonly WorkDefinition
   return all
 }
 
-function nameOf({ unsubscribed, consumer = unsubscribed, saga, recurring, part }: DefinedWork): string {
-  if (recurring !== undefined) return `schedule "${recurring.name}"`
+function nameOf({ unsubscribed, consumer = unsubscribed, saga, schedule, part }: DefinedWork): string {
+  if (schedule !== undefined) return `schedule "${schedule.name}"`
   if (consumer !== undefined) return `consumer "${consumer.name}" of "${consumer.topic}"`
   return saga === undefined ? `"${part?.name}"` : `saga "${saga.name}"`
 }

@@ -14,6 +14,7 @@ import {
   parseQuery,
   parseRequest,
   parseRunOptions,
+  parseScheduleQuery,
   parseTextInput,
   SAGAS,
 } from './input.ts'
@@ -31,8 +32,9 @@ import { readDelivery, readNow } from './queries/now.ts'
 import { pageConflicts, readConflict, readReplica } from './queries/replicas.ts'
 import { readSagaDetails } from './queries/saga-details.ts'
 import { groupSagas, readSagaPage } from './queries/sagas.ts'
+import { listSchedules } from './queries/schedules.ts'
 import { readTransactions } from './queries/two-phase.ts'
-import { readSchedules, readWorkers } from './queries/workers.ts'
+import { readWorkers } from './queries/workers.ts'
 
 /** Returns the queries and actions for operators. The object has no state and does not need to be closed. */
 export function adminOf(store: Store, options: ResolvedAdmin): Admin {
@@ -60,7 +62,7 @@ export function adminOf(store: Store, options: ResolvedAdmin): Admin {
     sagas: async (query) => read(readSagaPage, ...parseQuery('admin.sagas', SAGAS, query)),
     saga: async (id) => read(readSagaDetails, parseTextInput('admin.saga', id)),
     workers: () => read(readWorkers),
-    schedules: () => read(readSchedules),
+    schedules: async (query) => read(listSchedules, parseScheduleQuery(query)),
     history: () => read(readHistory),
     blockers: async () => (await read(listBlockers)) ?? [],
     fences: () => read((reader) => listFences(reader.store, 100)),

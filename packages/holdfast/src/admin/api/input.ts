@@ -97,6 +97,11 @@ const EventQuery = v.object({
   ),
 })
 
+export function parseScheduleQuery(query: unknown) {
+  const schema = v.object({ kind: field, after: field, limit: v.optional(count(1, 1_000), 1_000) })
+  return resolveOptions('admin.schedules', schema, query)
+}
+
 export function parseEventQuery(query: unknown): [key: string, before?: bigint] {
   const { key, after } = resolveOptions('admin.events', EventQuery, query)
   return after === undefined ? [key] : [key, BigInt(after)]
@@ -141,6 +146,8 @@ const ACTION_ENTRIES: Readonly<Record<ActionName, readonly [filter: Entries, oth
   'consumers.release': [{ name, topic: field }],
   'consumers.rename': [{ name, topic: field }, { to: storedName(150) }],
   'schedules.run': [{ name }],
+  'schedules.pause': [{ name }],
+  'schedules.resume': [{ name }],
   'schedules.retire': [{ name }],
   'sessions.end': [{ ids }],
   'fences.reset': [{ ids }],

@@ -14,6 +14,7 @@ import type {
   FenceView,
   History,
   RetainedEvents,
+  ScheduleQuery,
   ScheduleView,
   WorkerView,
 } from './model/work.ts'
@@ -76,8 +77,8 @@ export interface Admin {
 
   /** Lists the consumers and the kinds of sagas, with their processes. */
   workers(): Promise<readonly WorkerView[] | null>
-  /** Lists the schedules with their last and next tick. */
-  schedules(): Promise<readonly ScheduleView[] | null>
+  /** Lists the schedules with their last and next tick, ordered by name. */
+  schedules(query?: ScheduleQuery): Promise<readonly ScheduleView[] | null>
   /** Returns the throughput, failures and lag of the last 24 hours. */
   history(): Promise<History | null>
   /** Lists the PostgreSQL sessions for whose locks others wait. */

@@ -61,6 +61,8 @@ export const ACTIONS = [
   'consumers.rename',
   'consumers.release',
   'schedules.run',
+  'schedules.pause',
+  'schedules.resume',
   'schedules.retire',
   'sessions.end',
   'locks.release',

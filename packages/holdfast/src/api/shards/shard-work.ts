@@ -27,7 +27,7 @@ export function inEveryStore(definition: WorkDefinition): WorkDefinition {
   const work = definition?.[WORK]
   checkArguments(
     'inEveryStore',
-    work?.recurring !== undefined || hasBroker(work) || `expected a schedule, or ${BROKER_CONSUMER}`,
+    work?.schedule !== undefined || hasBroker(work) || `expected a schedule, or ${BROKER_CONSUMER}`,
   )
   return { [WORK]: { ...work, runsIn: 'every store' } }
 }
@@ -56,15 +56,15 @@ function hasBroker(work: DefinedWork | undefined): boolean {
 /** Returns the list for the worker of one store. */
 export function workOf(set: StoreSet, member: Member): WorkDefinition[] {
   const { internals, shard } = member
-  const sagas = new Set(shard.work.flatMap((one) => (one?.[WORK]?.recurring ? [] : one?.[WORK]?.saga)))
+  const sagas = new Set(shard.work.flatMap((one) => (one?.[WORK]?.schedule ? [] : one?.[WORK]?.saga)))
   internals.wrapBroker = (broker) => brokerFor(set, member, broker)
   return shard.work.flatMap((definition) => {
     const work = definition?.[WORK]
     if (work === undefined || work.runsIn === 'every store') return definition
-    const { owner, consumer, saga, recurring, runsIn } = work
+    const { owner, consumer, saga, schedule, runsIn } = work
     if (consumer && hasBroker(work))
       return { [WORK]: { ...work, consumer: forOwnEvents(set, member, consumer, runsIn) } }
-    if (internals.home === internals || (recurring === undefined && runsIn !== 'home')) return definition
+    if (internals.home === internals || (schedule === undefined && runsIn !== 'home')) return definition
     // The application can also start the saga of a schedule, in any store.
     if (saga === undefined || sagas.has(saga)) return []
     sagas.add(saga)

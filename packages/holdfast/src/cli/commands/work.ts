@@ -158,7 +158,7 @@ const consumerCommands: readonly Command[] = [
   },
 ]
 
-function scheduling(verb: 'run' | 'retire', summary: string, done: string): Command {
+function scheduling(verb: 'run' | 'pause' | 'resume' | 'retire', summary: string, done: string): Command {
   return {
     name: `schedules ${verb}`,
     summary,
@@ -203,6 +203,11 @@ function listing<Row>(
 const timeOf = (atMs: number | null | undefined): string =>
   atMs == null ? '-' : `${new Date(atMs).toISOString().slice(0, 16)}Z`
 const LIMIT = { limit: { type: 'string', value: 'N', summary: 'show the latest N; default 30' } } as const
+const SCHEDULE_PAGE = {
+  name: { type: 'string', value: 'NAME', summary: 'only those that start this job or saga' },
+  after: { type: 'string', value: 'SCHEDULE', summary: 'continue after this schedule' },
+  limit: { type: 'string', value: 'N', summary: 'show at most N; default 100' },
+} as const
 
 export const workCommands: readonly Command[] = [
   retryCommand,
@@ -220,17 +225,24 @@ export const workCommands: readonly Command[] = [
   pausing('resume', 'continue a paused consumer or kind of saga'),
   ...consumerCommands,
   listing(
-    { name: 'schedules', summary: 'list the schedules with their last and next run' },
-    (admin) => admin.schedules(),
+    { name: 'schedules', summary: 'list the schedules with their last and next run', options: SCHEDULE_PAGE },
+    (admin, invocation) =>
+      admin.schedules({
+        kind: textValue(invocation, 'name'),
+        after: textValue(invocation, 'after'),
+        limit: readLimit(invocation, 100),
+      }),
     {
       name: ({ name }) => name,
       last: ({ last }) => `${timeOf(last?.atMs)} ${last?.state ?? ''}`,
-      next: ({ nextAtMs }) => timeOf(nextAtMs),
+      next: ({ nextAtMs, isPaused }) => (isPaused ? 'paused' : timeOf(nextAtMs)),
       cron: ({ cron, timezone }) => `${cron} ${timezone}`,
     },
   ),
   scheduling('run', 'run a schedule now, or when its unfinished run has ended', 'requested a run of'),
-  scheduling('retire', 'forget a schedule that you have deleted from the code', 'retired'),
+  scheduling('pause', 'start no further run of a schedule', 'paused'),
+  scheduling('resume', 'continue a paused schedule with its latest missed tick', 'resumed'),
+  scheduling('retire', 'delete a schedule that no process declares', 'retired'),
   listing(
     { name: 'sessions list', summary: 'list the sessions for whose locks others wait' },
     (admin) => admin.blockers(),

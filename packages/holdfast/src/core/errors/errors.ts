@@ -65,6 +65,11 @@ export function remedyOf(error: unknown): string | undefined {
   return kindOf(error)?.remedy
 }
 
+/** True if the error has one of Holdfast's codes. `isHoldfastError` also accepts an application's error of the same shape. */
+export function hasOwnCode(error: unknown): error is HoldfastError {
+  return kindOf(error) !== undefined
+}
+
 function kindOf(error: unknown): ErrorKind | undefined {
   return isHoldfastError(error) ? (ERRORS as Record<string, ErrorKind>)[error.code] : undefined
 }

@@ -8,7 +8,7 @@ import { FAILURES } from '../../admin/api/queries/gave-up.ts'
 import { readLags } from '../../admin/api/queries/lag.ts'
 import { parseStatus } from '../../admin/api/queries/saga-summaries.ts'
 import { UNFINISHED } from '../../admin/api/queries/sagas.ts'
-import { readSchedules } from '../../admin/api/queries/workers.ts'
+import { readWatchedSchedules } from '../../admin/api/queries/schedules.ts'
 import { readGroupStats } from '../../messaging/queue/stats.ts'
 import { selectNames } from '../../store/select-names.ts'
 import { sql } from '../../store/sql/sql.ts'
@@ -171,8 +171,8 @@ export const SOURCES: readonly Source[] = [
     count: GAUGES.overdue,
     age: GAUGES.scheduleLag,
     read: async (reader) => ({
-      amounts: (await readSchedules(reader)).map(({ name, lagMs }) => ({
-        labels: { schedule: name },
+      amounts: (await readWatchedSchedules(reader)).map(({ name, kind, isDeclared, lagMs }) => ({
+        labels: { schedule: isDeclared ? name : `${kind}/*` },
         count: { value: Math.sign(lagMs), isCapped: false },
         oldestAgeMs: lagMs,
       })),

@@ -9,3 +9,14 @@ export type OutOfOrderCode = (typeof OUT_OF_ORDER_CODES)[number]
 export function isOutOfOrderCode(code: unknown): code is OutOfOrderCode {
   return OUT_OF_ORDER_CODES.includes(code as OutOfOrderCode)
 }
+
+const ANSWERED = Symbol.for('holdfast.answered')
+
+/** Marks a refusal as the answer to one call. It says nothing about what the caller did before that call. */
+export function asAnswer<Refusal extends Error>(refusal: Refusal): Refusal {
+  return Object.defineProperty(refusal, ANSWERED, { value: true })
+}
+
+export function isAnswer(refusal: Error): boolean {
+  return ANSWERED in refusal
+}

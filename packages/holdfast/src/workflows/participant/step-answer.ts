@@ -4,7 +4,7 @@ import { isName } from '../../core/validation/arguments.ts'
 import { reviveResult } from '../../core/validation/codec.ts'
 import { checkSchema, type StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
 import { parseExactJson } from '../../primitives/thrift/exact-json.ts'
-import type { RefusalDetails } from './errors.ts'
+import { asAnswer, type RefusalDetails } from './errors.ts'
 import type { StepOutcome } from './participant.ts'
 import { describeStepCall, isForward, type StepCall } from './step.ts'
 
@@ -22,11 +22,12 @@ export function refusalFrom(subject: string, given: Readonly<Record<string, unkn
   const { message, details } = given
   const reason = isName('', given.reason) === true ? (given.reason as string) : 'refused'
   const hasDetails = typeof details === 'object' && details !== null && !Array.isArray(details)
-  return new HoldfastError('STEP_REFUSED', {
+  const refusal = new HoldfastError('STEP_REFUSED', {
     reason,
     message: `${subject}: ${typeof message === 'string' ? message : reason}`,
     ...(hasDetails && { details: details as RefusalDetails }),
   })
+  return asAnswer(refusal)
 }
 
 /** @throws STEP_ANSWER_INVALID */

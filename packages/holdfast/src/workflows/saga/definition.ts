@@ -16,6 +16,7 @@ import type { TwoPhase } from '../two-phase/two-phase.ts'
 import type { RetryPolicy } from './attempts/retry-policy.ts'
 import type { AttemptContext } from './attempts/single-attempt.ts'
 import type { SagaHooks } from './hooks.ts'
+import type { JobWork } from './job-context.ts'
 import type { Guard } from './journal/journal-statements.ts'
 
 /** A saga definition, as the engine needs it: a named durable function and its checked options. */
@@ -27,14 +28,14 @@ export interface AnySaga {
   /** True if the definition has a concurrency or rate limit. */
   readonly isLimited: boolean
   readonly hooks?: SagaHooks
-  /** Runs durably before the saga ends as `failed`. See execution/failure-callback.ts. */
-  readonly onFailure?: ((error: Error, input: unknown, context: AttemptContext) => unknown) | undefined
+  /** A job has one function instead of code that makes calls. */
   // biome-ignore lint/suspicious/noExplicitAny: sagas of any input
-  readonly code: (s: SagaContext, input: any) => Promise<unknown>
+  readonly code: ((s: SagaContext, input: any) => Promise<unknown>) | JobWork
 }
 
 export interface ResolvedSagaOptions {
   readonly retentionMs?: number | undefined
+  readonly failureRetentionMs?: number | undefined
   readonly timeoutMs?: number | undefined
   readonly schema?: StandardSchemaV1<unknown, unknown> | undefined
   readonly concurrency?: number | undefined
@@ -161,7 +162,8 @@ export interface ChildOptions<Input, Output>
   extends Pick<StepOptions<Input, Output>, 'compensateRetry' | 'compensateLater'> {
   /**
    * What happens to a completed child if the parent compensates. By default, the child runs its own
-   * compensations. A function runs instead of them. With `false`, the child keeps its effects.
+   * compensations. A function runs instead of them. With `false`, the child keeps its effects. A job has no
+   * compensations, so the function also runs for a job that has failed, without a `result`.
    */
   readonly compensate?: boolean | ((context: CompensationContext<Input, Output>) => unknown)
 }
@@ -281,7 +283,8 @@ interface Common<Self> {
    */
   now(): number
   /**
-   * Returns a random number in [0, 1). Replays see the same number.
+   * Returns a random number in [0, 1). Replays see the same number. After an operator's retry it is new, unless a later
+   * call was kept.
    * @example
    * ```ts
    * const isSampled = s.random() < 0.01
@@ -289,7 +292,8 @@ interface Common<Self> {
    */
   random(): number
   /**
-   * Returns a UUID. Replays see the same UUID.
+   * Returns a UUID. Replays see the same UUID. After an operator's retry it is new, unless a kept call may have used it.
+   * So draw an id directly before the call that needs it.
    * @example
    * ```ts
    * const invoiceId = s.id()

@@ -9,7 +9,7 @@ import { refuseNesting } from '../../store/orm/application-tx.ts'
 import { callIn } from '../../store/orm/call-in.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { AnyTransaction, Store, Transaction } from '../../store/store.ts'
-import { ABANDONED, ERASED_REASON, type SagaEnd, type SagaState } from './journal/rows.ts'
+import { ABANDONED, ERASED_REASON, NEVER_BEGUN, type SagaEnd, type SagaState } from './journal/rows.ts'
 import { cancelIfPossible, insertSignal, isSaga } from './journal/signals.ts'
 import { encodeSagaValue } from './journal/value.ts'
 import { awaitResult } from './results.ts'
@@ -172,7 +172,9 @@ function outputOrThrow<Output>(id: string, { state, output, reason }: SagaEnd, i
   if (state === 'completed') return decodeResult(output) as Output
   const error = parseError(reason ?? '')
   if (state === 'cancelled') {
-    const outcome = error.name === ABANDONED ? 'unknown' : 'not-applied'
+    // Nothing compensates a job that has begun.
+    const outcome =
+      error.name === ABANDONED || (isJob && error.name !== NEVER_BEGUN) ? 'unknown' : 'not-applied'
     throw new HoldfastError('SAGA_CANCELLED', { sagaId: id, reason: error.message }, { outcome })
   }
   if (state === 'stuck')
@@ -180,5 +182,6 @@ function outputOrThrow<Output>(id: string, { state, output, reason }: SagaEnd, i
       sagaId: id,
       reason: error.during === undefined ? error.message : error.headline,
     })
-  throw new HoldfastError('SAGA_FAILED', { sagaId: id, error, ...(isJob && { isJob }) })
+  if (isJob) throw new HoldfastError('SAGA_FAILED', { sagaId: id, error, isJob }, { outcome: 'unknown' })
+  throw new HoldfastError('SAGA_FAILED', { sagaId: id, error })
 }

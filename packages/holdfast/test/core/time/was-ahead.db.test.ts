@@ -97,7 +97,7 @@ describe.each(inThisRun(storeKinds))('after a clock was ahead, on %s', (kind) =>
       `insert into holdfast_saga_schedule (name, last_tick_ms, cron, timezone) values ('often', ${Date.now() + HOUR_MS}, '* * * * * *', 'UTC')`,
     )
     await using _runner = await startRunner(store, [tick], {
-      recurring: [{ name: 'often', cron: '* * * * * *', saga: tick }],
+      schedules: [{ name: 'often', cron: '* * * * * *', saga: tick }],
     })
     await untilEnded(1)
   })

@@ -44,15 +44,15 @@ export function saga<Input = undefined, Output = void>(
 export interface RunnerOptions
   extends SagaRunnerOptions,
     Pick<ResolvedRunner, 'sagas' | 'owner'>,
-    Partial<Pick<ResolvedRunner, 'recurring'>> {
+    Partial<Pick<ResolvedRunner, 'schedules'>> {
   readonly log?: Logger | undefined
 }
 
 /** Starts a runner with the defaults of `hf.worker`, unless `isStarted` is false. */
 export function sagaRunner(store: Store, options: RunnerOptions, isStarted = true): SagaRunner {
-  const { sagas, recurring = [], owner, log, ...tuning } = options
+  const { sagas, schedules = [], owner, log, ...tuning } = options
   const resolved = resolveOptions('sagas', SagaRunnerSchema, tuning)
-  const runner = new SagaRunner(store, { ...resolved, sagas, recurring, owner, log: toLog(log) })
+  const runner = new SagaRunner(store, { ...resolved, sagas, schedules, owner, log: toLog(log) })
   if (isStarted) runner.start()
   return runner
 }

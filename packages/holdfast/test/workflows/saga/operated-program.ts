@@ -2,6 +2,8 @@
  * Runs the programs of program.ts through the public API, with what real code has:
  * - Each run of a step returns a new value, and the next step depends on it.
  * - A loop pays the sellers that a step has returned, with one repeated step name.
+ * - Plain steps name their effect with `s.id()`, and fail in a call of Holdfast after that effect.
+ * - A job commits several transactions, in another order in each attempt.
  *
  * Each effect is a row of the table `ledger`, under its business subject. A completed saga returns the effects that
  * its code believes in, so that a test can compare the two.
@@ -9,6 +11,7 @@
 import { createHash } from 'node:crypto'
 import { type Holdfast, HoldfastError, type OwnTransaction, type SagaContext, sql } from 'holdfast'
 import type { TwoPhaseCoordinator } from 'holdfast/two-phase'
+import * as v from 'valibot'
 import { seededRandom } from '../../../src/api/testing/index.ts'
 import { makeProgram, type Node, type Step, stepsOf } from './program.ts'
 
@@ -42,9 +45,14 @@ export interface Entry extends Belief {
 
 type Loop = { readonly kind: 'loop'; readonly name: string; readonly list: Step; readonly pay: Step }
 
+type Job = { readonly kind: 'job'; readonly name: string }
+const JOB: Job = { kind: 'job', name: 'invoice' }
+const JOB_WRITES = ['invoice head', 'invoice line', 'invoice total']
+
 export interface OperatedProgram {
-  readonly nodes: readonly (Node | Loop)[]
-  readonly steps: readonly Step[]
+  readonly nodes: readonly (Node | Loop | Job)[]
+  /** The names of the calls that an outage can hit. */
+  readonly steps: readonly { readonly name: string }[]
   readonly throws: boolean
 }
 
@@ -60,9 +68,10 @@ export function makeOperatedProgram(seed: number, twoPhase: boolean): OperatedPr
   const loop: Loop = { kind: 'loop', name: 'loop', list: step('list', 0.8), pay: step('pay', 0.4) }
   const at = Math.floor(random() * nodes.length)
   const hasLoop = random() < 0.5
+  const jobs = random() < 0.4 ? [JOB] : []
   return {
-    nodes: hasLoop ? [...nodes.slice(0, at), loop, ...nodes.slice(at)] : nodes,
-    steps: [...nodes.flatMap(stepsOf), ...(hasLoop ? [loop.list, loop.pay] : [])],
+    nodes: [...nodes.slice(0, at), ...(hasLoop ? [loop] : []), ...jobs, ...nodes.slice(at)],
+    steps: [...nodes.flatMap(stepsOf), ...(hasLoop ? [loop.list, loop.pay] : []), ...jobs],
     throws,
   }
 }
@@ -72,6 +81,8 @@ interface Chain {
   readonly s: SagaContext
   readonly basis: string
   readonly isForward: boolean
+  /** True if other chains use the same `s`. A call of theirs that a retry keeps would keep this chain's ids too. */
+  readonly isShared?: boolean
 }
 
 type Attempt = {
@@ -105,10 +116,18 @@ export function defineProgram({ own, other, both, isDown }: World) {
     return { token: key, step: name, subject, basis, can_compensate: Number(canCompensate) }
   }
 
-  async function runStep({ s, basis, isForward }: Chain, step: Step, subject = step.name): Promise<Belief[]> {
+  /** Throws a final error of Holdfast, whose outcome is `not-applied`. */
+  const failInHoldfast = () => own.job('receipt', () => {}, { schema: v.string() }).start(own, null as never)
+
+  async function runStep(
+    { s, basis, isForward, isShared }: Chain,
+    step: Step,
+    subject = step.name,
+  ): Promise<Belief[]> {
     const { kind, name, fails } = step
     const id = s.sagaId
     const compensates = step.compensates && !isForward
+    const drawn = kind === 'local' && !isShared ? s.id() : undefined
     const retry = fails === 'lost' ? { ...quick, maxAttempts: 2 } : quick
     async function work(
       context: Attempt,
@@ -117,10 +136,12 @@ export function defineProgram({ own, other, both, isDown }: World) {
       if (fails === 'refused') throw new HoldfastError('STEP_REFUSED', { reason: 'no' })
       if (fails === 'once' && context.attempt === 1) throw new Error('once')
       if (fails === 'late' && context.attempt === 1) await new Promise((resolve) => setTimeout(resolve, 60))
-      await apply(entryOf(context, subject, basis, compensates))
+      const key = drawn ?? context.key
+      await apply(entryOf({ ...context, key }, subject, basis, compensates))
+      if (isDown(rootOf(id), name) && kind === 'local') await failInHoldfast()
       if (isDown(rootOf(id), name)) throw Object.assign(new Error('the service is down'), { final: true })
       if (fails === 'lost') throw new Error('the reply is lost')
-      return context.key
+      return key
     }
     const undo = (tx: OwnTransaction, { stepKey }: { stepKey: string }) =>
       write(tx, id, { phase: 'compensate', token: stepKey })
@@ -129,7 +150,7 @@ export function defineProgram({ own, other, both, isDown }: World) {
     if (kind === 'local')
       token = await s.step(name, (context) => work(context, (entry) => provide(id, entry)), {
         ...optionsWith(({ stepKey }: { stepKey: string }) =>
-          provide(id, { phase: 'compensate', token: stepKey }),
+          provide(id, { phase: 'compensate', token: drawn ?? stepKey }),
         ),
         ...(fails === 'late' && { timeoutMs: 30 }),
       })
@@ -168,7 +189,10 @@ export function defineProgram({ own, other, both, isDown }: World) {
     return beliefs
   }
 
-  async function runNode(chain: Chain, node: Exclude<Node | Loop, { kind: 'pivot' }>): Promise<Belief[]> {
+  async function runNode(
+    chain: Chain,
+    node: Exclude<Node | Loop | Job, { kind: 'pivot' }>,
+  ): Promise<Belief[]> {
     const { s, basis } = chain
     const branchesOf = (branches: readonly (readonly Node[])[]) =>
       Object.fromEntries(
@@ -182,6 +206,13 @@ export function defineProgram({ own, other, both, isDown }: World) {
           beliefs.push(...(await runStep({ ...chain, basis: token }, node.pay, `pay ${seller}`)))
         return beliefs
       }
+      case 'job':
+        return s.child(
+          node.name,
+          invoice,
+          basis,
+          chain.isForward ? {} : { compensate: () => reverseInvoice(s.sagaId) },
+        )
       case 'sleep':
         return s.sleep(node.name, node.ms).then(() => [])
       case 'receive':
@@ -208,7 +239,9 @@ export function defineProgram({ own, other, both, isDown }: World) {
         return s.child(node.name, child, { step: node.step, basis }, { compensate: node.reopens || reverse })
       }
       case 'native':
-        return (await Promise.all(node.branches.map((nodes) => runNodes(chain, nodes)))).flat()
+        return (
+          await Promise.all(node.branches.map((nodes) => runNodes({ ...chain, isShared: true }, nodes)))
+        ).flat()
       case 'all':
         return Object.values(await s.all(node.name, branchesOf(node.branches))).flat()
       case 'race':
@@ -218,6 +251,26 @@ export function defineProgram({ own, other, both, isDown }: World) {
     }
   }
 
+  const invoice = own.job('invoice', async (basis: string, { id, key, attempt, transaction }) => {
+    const beliefs: Belief[] = []
+    for (const subject of attempt === 1 ? JOB_WRITES.slice(1) : JOB_WRITES.toReversed()) {
+      const entry = entryOf(
+        { saga: id, step: 'run', key: `${key} ${subject}`, attempt },
+        subject,
+        basis,
+        false,
+      )
+      beliefs.push(await transaction(subject, (tx) => write(tx, id, entry).then(() => entry)))
+    }
+    if (attempt === 1) throw new Error('once')
+    if (isDown(rootOf(id), JOB.name)) await failInHoldfast()
+    return beliefs
+  })
+  const reverseInvoice = (id: string) =>
+    own.transaction((tx) =>
+      tx.execute(sql`insert into ledger (saga, phase, token)
+        select saga, 'compensate', token from ledger where saga = ${id} and step = 'invoice/run'`),
+    )
   const child = own.saga('child', async (s, { step, basis }: { step: Step; basis: string }) => {
     const beliefs = await runStep({ s, basis, isForward: false }, { ...step, name: 'work' }, step.name)
     await s.transaction(
@@ -236,7 +289,7 @@ export function defineProgram({ own, other, both, isDown }: World) {
     if (throws) throw new Error('the program throws')
     return beliefs
   })
-  return { program, child }
+  return { program, child, invoice }
 }
 
 function sellersOf(token: string): string[] {

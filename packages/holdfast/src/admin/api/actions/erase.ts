@@ -36,7 +36,7 @@ async function select(tx: Transaction, filter: EraseFilter): Promise<Selected> {
           sql`select count(*) as n from ${tx.store.table('idempotency_record')} where ${hasScope(onceScope)}`,
         )
   const results = Number(once?.n ?? 0)
-  const items = [...sagas.items]
+  const items = [...(await selectSchedules(tx, filter)), ...sagas.items]
   if (finished > 0) items.push([`${plural(finished, 'message')} with the key ${messageKey}`, 'messages'])
   if (results > 0) items.push([`${plural(results, 'result')} of once in the scope ${onceScope}`, 'once'])
   const refused = new Map([...(sagas.refused ?? []), ...refusalsOf(messages)].map((one) => [one.id, one]))
@@ -46,11 +46,16 @@ async function select(tx: Transaction, filter: EraseFilter): Promise<Selected> {
 async function change(tx: Transaction, filter: EraseFilter, items: readonly Item[]): Promise<ItemResult[]> {
   const done = await eraseSagas(
     tx,
-    items.filter(([, seen]) => seen !== 'messages' && seen !== 'once'),
+    items.filter(([, seen]) => !['messages', 'once', 'schedule'].includes(seen)),
   )
   for (const [id, seen] of items) {
     if (seen === 'messages' && (await eraseMessages(tx, await findMessages(tx, hasKey(filter)))))
       done.push(id)
+    if (seen === 'schedule') {
+      const name = id.slice(SCHEDULE_PREFIX.length)
+      if (await tx.execute(sql`delete from ${tx.store.table('saga_schedule')} where name = ${name}`))
+        done.push(id)
+    }
     if (seen !== 'once') continue
     await tx.execute(
       sql`update ${tx.store.table('idempotency_record')} set result = ${ERASED_RESULT} where ${hasScope(filter.onceScope as string)}`,
@@ -58,6 +63,18 @@ async function change(tx: Transaction, filter: EraseFilter, items: readonly Item
     done.push(id)
   }
   return resultsOf(items, done)
+}
+
+const SCHEDULE_PREFIX = 'schedule '
+
+/** A schedule would copy its input into new jobs, so it is deleted. Its id counts as a key too. */
+async function selectSchedules(tx: Transaction, { sagaKey }: EraseFilter): Promise<Item[]> {
+  if (sagaKey === undefined) return []
+  const rows = await tx.query<{ name: string }>(
+    sql`select name from ${tx.store.table('saga_schedule')}
+      where is_declared = 0 and (saga_key = ${sagaKey} or name = saga_name || '/' || ${sagaKey}) order by name`,
+  )
+  return rows.map(({ name }) => [SCHEDULE_PREFIX + name, 'schedule'])
 }
 
 function hasKey({ messageKey = '', topic }: EraseFilter): Sql {

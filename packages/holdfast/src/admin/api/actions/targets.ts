@@ -32,6 +32,7 @@ import {
   consumersToRemove,
   consumersToRename,
   namesToRelease,
+  schedulesToPause,
   schedulesToRetire,
   schedulesToRun,
 } from './life-cycles.ts'
@@ -57,6 +58,10 @@ export function targetsOf(context: Context, request: ActionRequest, actor: strin
       return namesToRelease(context, request.filter)
     case 'schedules.run':
       return schedulesToRun(context, request.filter.name)
+    case 'schedules.pause':
+      return schedulesToPause(context, request.filter.name, actor)
+    case 'schedules.resume':
+      return schedulesToPause(context, request.filter.name, null)
     case 'schedules.retire':
       return schedulesToRetire(context, request.filter.name)
     case 'sessions.end':

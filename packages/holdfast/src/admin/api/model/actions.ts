@@ -63,8 +63,11 @@ export type ActionRequest =
   | { readonly action: 'consumers.rename'; readonly filter: ConsumerFilter; readonly to: string }
   /** Frees a former name after a rename. Code that uses the name afterwards is a new consumer. */
   | { readonly action: 'consumers.release'; readonly filter: ConsumerFilter }
-  /** `run` requests one extra run, after an unfinished one. `retire` forgets a schedule that no process has. */
-  | { readonly action: 'schedules.run' | 'schedules.retire'; readonly filter: { readonly name: string } }
+  /** `run` requests one extra run, after an unfinished one. `retire` deletes a schedule, unless a process declares it. */
+  | {
+      readonly action: `schedules.${'run' | 'pause' | 'resume' | 'retire'}`
+      readonly filter: { readonly name: string }
+    }
   /** The ids are a `BlockingSession.id`, the resource of a fence, or the id of a two-phase transaction. */
   | { readonly action: 'sessions.end' | 'fences.reset' | 'two-phase.forget'; readonly filter: Ids }
   /**

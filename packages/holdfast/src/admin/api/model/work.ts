@@ -46,8 +46,22 @@ export interface WorkerView {
   readonly pausedBy: string | null
 }
 
+export interface ScheduleQuery {
+  /** The name of the job or saga that the schedules start. Default: any. */
+  readonly kind?: string | undefined
+  /** The name of the last schedule of the previous page. Default: the first page. */
+  readonly after?: string | undefined
+  /** From 1 to 1,000. Default 1,000. */
+  readonly limit?: number | undefined
+}
+
 export interface ScheduleView {
+  /** The name in `hf.cron`, or `KIND/ID` for a schedule that was set at run time. */
   readonly name: string
+  /** The name of the job or saga that it starts. */
+  readonly kind: string
+  /** True if the code declares it with `hf.cron`. */
+  readonly isDeclared: boolean
   readonly cron: string
   readonly timezone: string
   /** The saga of the latest run. Null before the first tick, and after that saga was deleted. */
@@ -56,6 +70,7 @@ export interface ScheduleView {
   readonly nextAtMs: number | null
   /** For how long the next tick, or a run that an operator has requested, is overdue. Otherwise 0. */
   readonly lagMs: number
+  /** True if an operator has paused the schedule, or its kind. */
   readonly isPaused: boolean
 }
 

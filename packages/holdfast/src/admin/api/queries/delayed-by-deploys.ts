@@ -3,10 +3,11 @@ import { plural } from '../../../core/text/plural.ts'
 import { printAge } from '../../../core/text/print-age.ts'
 import { readDrainedScopes } from '../../../primitives/lease/drained.ts'
 import { sql } from '../../../store/sql/sql.ts'
+import { scopeOf } from '../../../workflows/saga/journal/rows.ts'
 import { IS_INTERRUPTED_OFTEN, IS_MISMATCHED } from '../../../workflows/saga/journal/tables.ts'
 import type { ScheduleView, Warning } from '../model.ts'
 import { type BoundedReader, COUNT_MAX } from '../paging/reader.ts'
-import { readSchedules } from './workers.ts'
+import { readWatchedSchedules } from './schedules.ts'
 
 type Delay = Warning & { readonly oldestAgeMs?: number }
 
@@ -18,7 +19,7 @@ export async function findDelayedByDeploys(reader: BoundedReader): Promise<Delay
   return [
     ...(await findMismatched(reader)),
     ...(await findInterrupted(reader)),
-    ...(await readSchedules(reader))
+    ...(await readWatchedSchedules(reader))
       .filter(({ lagMs }) => lagMs > OVERDUE_MS)
       .map((schedule) => describeOverdue(schedule, drained)),
   ]
@@ -58,9 +59,13 @@ async function findInterrupted({ store }: BoundedReader): Promise<Delay[]> {
   })
 }
 
-function describeOverdue({ name, lagMs, isPaused, last }: ScheduleView, drained: readonly string[]): Delay {
+function describeOverdue(
+  { name, kind, isDeclared, lagMs, isPaused, last }: ScheduleView,
+  drained: readonly string[],
+): Delay {
   const isOpen = last?.state === 'running' || last?.state === 'compensating'
-  const awaitsDrain = !isOpen && !isPaused && drained.includes(`schedule/${name}`)
+  const awaitsDrain =
+    !isOpen && !isPaused && drained.includes(isDeclared ? `schedule/${name}` : scopeOf(kind))
   const idle = awaitsDrain ? 'wait for the next drain' : 'start a worker that has it in its list'
   const unpaused = isOpen
     ? `it waits for the end of its run "${last.sagaId}"`

@@ -26,9 +26,10 @@ import { BLOCKED, DELAYED, PARKED, READY } from './delivery.ts'
 import { START_REQUESTS } from './missing-code.ts'
 import { summarizeSagas } from './saga-summaries.ts'
 import { UNFINISHED } from './sagas.ts'
+import { readWatchedSchedules } from './schedules.ts'
 import { readTwoPhase } from './two-phase.ts'
 import { REQUESTED, readTopics } from './unattended.ts'
-import { readPausedScopes, readSchedules } from './workers.ts'
+import { readPausedScopes } from './workers.ts'
 
 /** Each read, with the part of Holdfast whose tables it needs. */
 const PARTS = {
@@ -271,7 +272,7 @@ async function findEarliest(
 }
 
 async function ofSchedules(reader: BoundedReader): Promise<Lag[]> {
-  return (await readSchedules(reader)).map(({ name, lagMs }) =>
+  return (await readWatchedSchedules(reader)).map(({ name, lagMs }) =>
     lagOf('schedule', name, lagMs, 'A due run has not started'),
   )
 }

@@ -175,7 +175,8 @@ function readLastCalls(reader: BoundedReader, { incarnation }: DetailsRow): Prom
   return store.read(
     sql`select position, stage, kind, step, outcome, ${limited('result', limitOf(reader, RESULT_BYTES_MAX))}, error, attempts, caller,
         case when attempts > 0 then failure end as failure, due_at_ms, began_at_ms, settled_at_ms, finished_at_ms
-      from ${store.table('saga_call')} where incarnation = ${incarnation} order by begin_order desc limit ${limitOf(reader, CALLS_MAX) + 1}`,
+      from ${store.table('saga_call')} where incarnation = ${incarnation} and kind <> 'seeds'
+      order by begin_order desc, kind = 'job-transaction' desc, began_at_ms desc limit ${limitOf(reader, CALLS_MAX) + 1}`,
   )
 }
 

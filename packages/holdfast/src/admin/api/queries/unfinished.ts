@@ -14,6 +14,7 @@ const UNFINISHED: readonly (readonly [noun: string, table: string, where?: strin
   ['dead letter', 'dead_letter'],
   ['saga', 'saga', 'ended_at_ms is null'],
   ['saga', 'saga_request'],
+  ['schedule', 'saga_schedule', 'is_declared = 0'],
   ['two-phase transaction', 'two_phase', 'finished_at_ms is null'],
 ]
 

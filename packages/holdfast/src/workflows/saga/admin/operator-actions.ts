@@ -18,7 +18,7 @@ import { type JournalTree, readTrees } from '../journal/journal-tree.ts'
 import { restart } from '../journal/restart.ts'
 import { effectsOf, planRetry, type RetryPlan } from '../journal/retry-plan.ts'
 import { ABANDONED, type CallRow, STAGE } from '../journal/rows.ts'
-import { announceEnd } from '../journal/signals.ts'
+import { announceAbandonment, announceEnd } from '../journal/signals.ts'
 import { encodeSagaResult } from '../journal/value.ts'
 import { setWoken, wakeRunner } from '../journal/wake-runners.ts'
 
@@ -125,6 +125,12 @@ function approveRestart(plan: RetryPlan, accepted: readonly string[] = []): Deci
     }
   }
   const warnings = repeats.map((step) => `"${step}" was not compensated, and may take effect a second time`)
+  for (const step of plan.reusers)
+    warnings.push(`"${step}" was compensated, and runs again with the ids that were drawn before a kept call`)
+  if (saga.isJob && repeats.length > 0)
+    warnings.push(
+      'keeps its idempotency key, and repeats none of its transactions; start a new job if you need that',
+    )
   // An unfinished saga keeps its place before the newer sagas of its key.
   if (saga.isDeduplicated && saga.hasEnded)
     warnings.push(
@@ -280,7 +286,10 @@ function decideAbandonment(saga: JournalTree): Decision {
   }
 }
 
-/** The new epoch rejects the writes of a runner that has the saga in memory. */
+/**
+ * The new epoch rejects the writes of a runner that has the saga in memory. The saga stays held, and so counts towards
+ * its limits, until that runner's attempts have ended.
+ */
 async function abandon(tx: Transaction, saga: JournalTree): Promise<void> {
   const { table, dialect } = tx.store
   const reason = JSON.stringify(
@@ -288,8 +297,9 @@ async function abandon(tx: Transaction, saga: JournalTree): Promise<void> {
   )
   await tx.execute(
     sql`update ${table('saga')} set state = 'cancelled', reason = ${reason}, ended_at_ms = ${dialect.nowMs}, epoch = epoch + 1,
-      held_epoch = null, due_at_ms = null, mismatched_at_ms = null, interruptions = 0 where id = ${saga.id}`,
+      due_at_ms = null, mismatched_at_ms = null, interruptions = 0 where id = ${saga.id}`,
   )
+  await announceAbandonment(tx, saga.id)
   await announceEnd(tx, saga, { state: 'cancelled', output: null, reason })
   for (const { id } of [...saga.children.values()].filter(({ hasEnded }) => !hasEnded)) {
     const child = await lockTree(tx, id)

@@ -7,7 +7,10 @@
  * - A late success counts. If the call's compensation has begun, it is compensated again instead.
  */
 
+import type { Clock } from '../../../core/time/clock.ts'
+import { deferred } from '../../../core/time/deferred.ts'
 import { unref } from '../../../core/time/host-timers.ts'
+import { after } from '../../../core/time/timer.ts'
 import type { CallRow } from '../journal/rows.ts'
 
 export interface Attempt {
@@ -74,5 +77,15 @@ export class OpenAttempts extends Map<string, Attempt> {
   /** Leaves the attempts to the saga's next run in this process. */
   handOver(): void {
     for (const attempt of this.values()) rememberAttempt(attempt)
+  }
+}
+
+/** Resolves when each attempt has ended or reached its time limit. It does not keep the process alive. */
+export async function untilEnded(attempts: readonly Attempt[], clock: Clock): Promise<void> {
+  for (const { running, limitAtMs } of attempts) {
+    const atLimit = deferred<void>()
+    const alarm = after(clock, Math.max(0, limitAtMs - clock.monotonic()), atLimit.resolve, { idle: true })
+    await Promise.race([running.catch(() => {}), atLimit.promise])
+    alarm.cancel()
   }
 }

@@ -1,9 +1,10 @@
 import * as v from 'valibot'
-import { isHoldfastError } from '../../../core/errors/errors.ts'
+import { hasOwnCode, isHoldfastError } from '../../../core/errors/errors.ts'
 import { askedDelayMs, backoffMs } from '../../../core/time/backoff.ts'
 import type { Clock } from '../../../core/time/clock.ts'
 import { functionOf } from '../../../core/validation/option-schemas.ts'
 import { type RetryOptions, retryOption } from '../../../core/validation/retry-option.ts'
+import { isAnswer } from '../../participant/errors.ts'
 
 /**
  * Controls the retries of a job, a step or a compensation. Each of those documents its defaults. Attempts that fail
@@ -71,9 +72,18 @@ export function retryDelayMs(error: unknown, attempt: number, policy: ResolvedPo
   return Math.max(backoffMs(attempt, policy, clock), askedDelayMs(error))
 }
 
-/** True if the error guarantees that the attempt had no effect. */
+/** True if the error guarantees that the call that threw it had no effect. */
 export function isNotApplied(error: unknown): boolean {
   return (error as { outcome?: unknown } | undefined)?.outcome === 'not-applied'
+}
+
+/**
+ * True if the application itself says that its function had no effect. An error of Holdfast, or the answer of a
+ * participant, describes only one call inside that function, which may have charged a card before.
+ */
+export function isOwnRefusal(error: unknown): boolean {
+  if (!isNotApplied(error)) return false
+  return !hasOwnCode(error) || (error.code === 'STEP_REFUSED' && !isAnswer(error))
 }
 
 /** True if the participant is down or overloaded. Such failures do not count towards `maxAttempts`. */

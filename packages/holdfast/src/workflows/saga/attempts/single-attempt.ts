@@ -49,7 +49,8 @@ export function toUuid(bytes: Buffer): string {
 
 /** The async context of a running step. Used to reject saga calls that are nested inside a step. */
 interface RunningStep {
-  readonly saga: string
+  /** The run of its saga. */
+  readonly run: object
   readonly key: string
   /** The number of ids and random numbers that the step has generated. */
   drawn: number
@@ -103,7 +104,7 @@ export async function attemptOnce<T>(
     await failpoint('saga.step.before')
     const call = { saga: sagaName, id: identity.saga, step: identity.step, phase, attempt: identity.attempt }
     const attempt = () => {
-      const running = runningStep.run({ saga: identity.caller, key: identity.key, drawn: 0 }, async () =>
+      const running = runningStep.run({ run, key: identity.key, drawn: 0 }, async () =>
         work({ ...identity, signal: controller.signal }),
       )
       return Promise.race([running, abandoned])

@@ -58,7 +58,8 @@ export function callChild(
       ['boolean', 'function'].includes(typeof compensate) || 'compensate must be a function or a boolean',
     )
     let { row } = call
-    const child = childOf(run.row, call.step)
+    const child = { ...childOf(run.row, call.step), isJob: saga?.kind === 'job' }
+    const reopens = compensate === true && !child.isJob // a job has no compensations of its own
     const text = encodeSagaValue(`input of saga "${child.id}"`, input)
     if (!branch.isSameInput(call, hashValue(text))) return never()
     const instead = typeof compensate === 'function' ? wrapCompensation(compensate, input) : undefined
@@ -67,10 +68,10 @@ export function callChild(
       timeoutMs: PLAIN_DEFAULTS.timeoutMs,
       compensateLater,
       lacksBarrier: false,
-      keepsResult: compensate === false,
+      keepsResult: instead === undefined && !reopens,
       phase: 'compensate',
       compensate: async (...given) => instead?.(...given),
-      prepare: (row) => reverseChild(run, child, row, { reopens: compensate === true }),
+      prepare: (row) => reverseChild(run, child, row, { reopens }),
     })
     row ??= await beginChild(branch, call, {
       saga: saga as AnySaga,
@@ -146,7 +147,8 @@ async function awaitEnd(
   })
   const end = JSON.parse(signal?.payload as string) as SagaEnd
   if (end.state === 'completed') return run.put({ ...settledAs(branch, row, 'done'), result: end.output })
-  // The child has compensated its own effects.
-  const { error, ...settled } = settledAs(branch, row, 'refused', undefined)
+  // A saga has compensated its own effects, but a job keeps them.
+  const mayHaveEffect = child.isJob && end.output !== NEVER_STARTED
+  const { error, ...settled } = settledAs(branch, row, mayHaveEffect ? 'failed' : 'refused', undefined)
   return run.put({ ...settled, result: end.output, error: end.reason ?? error })
 }

@@ -33,7 +33,7 @@ import { compensateCalls, owesCompensation } from '../execution/compensate.ts'
 import { attemptWithRetries } from '../execution/retry-loop.ts'
 import type { Reversal } from '../execution/reversal.ts'
 import { CAUGHT_UP, REPLAYED } from '../execution/timeline.ts'
-import { type CallKind, type CallRow, STAGE } from '../journal/rows.ts'
+import { type CallKind, type CallRow, PLAIN_KINDS, STAGE } from '../journal/rows.ts'
 import { encodeSagaResult, hashValue } from '../journal/value.ts'
 
 /** Describes how to run and compensate a step of any kind. */
@@ -73,7 +73,6 @@ export const PlainSchema = stepSchema(12, 900_000)
 
 export const CALL_DEFAULTS = defaultsOf(CallSchema)
 export const PLAIN_DEFAULTS = defaultsOf(PlainSchema)
-const PLAIN_KINDS: ReadonlySet<CallKind> = new Set(['step', 'pivot', 'tcc'])
 
 interface CommonOptions {
   readonly retry?: RetryPolicy

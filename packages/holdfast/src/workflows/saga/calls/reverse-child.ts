@@ -8,7 +8,7 @@ import { neverAborted } from '../execution/compensate.ts'
 import { retryStatement } from '../execution/retry-statement.ts'
 import type { SagaRun } from '../execution/saga-run.ts'
 import { insertDecision } from '../journal/call-statements.ts'
-import type { CallRow, SagaEnd } from '../journal/rows.ts'
+import { type CallRow, JOB_CALL, type SagaEnd } from '../journal/rows.ts'
 import { cancelChild } from '../journal/signals.ts'
 import { setWoken } from '../journal/wake-runners.ts'
 import { wakeRunners } from '../local-runners.ts'
@@ -16,6 +16,7 @@ import { wakeRunners } from '../local-runners.ts'
 export interface Child {
   readonly id: string
   readonly incarnation: number
+  readonly isJob: boolean
 }
 
 /**
@@ -43,7 +44,8 @@ export async function reverseChild(
       throw new Error(
         `saga "${child.id}" has completed but no longer exists; compensate it by hand, then skip this step`,
       )
-    if (found === undefined || found.state === 'failed' || found.state === 'cancelled') return false
+    if (found === undefined || found.state === 'failed' || found.state === 'cancelled')
+      return remainsOf(child, found)
     if (found.state === 'stuck')
       throw new Error(`saga "${child.id}" is stuck; resolve that child saga, then retry its parent`)
     if (found.state === 'completed') {
@@ -61,10 +63,17 @@ export async function reverseChild(
   }
 }
 
+/** A saga that has failed has compensated itself. A job keeps whatever its attempts have done. */
+function remainsOf({ isJob }: Child, found?: { readonly effects: unknown }): false | { result: undefined } {
+  return isJob && Number(found?.effects) > 0 && { result: undefined }
+}
+
 async function readChild(store: Store, { id, incarnation }: Child) {
-  const [found] = await store.read<Omit<SagaEnd, 'reason'> & { pivots: unknown }>(
+  const [found] = await store.read<Omit<SagaEnd, 'reason'> & Record<'pivots' | 'effects', unknown>>(
     sql`select state, output, (select count(*) from ${store.table('saga_call')} as c where c.incarnation = s.incarnation
-        and kind in ('pivot', 'confirm') and outcome = 'done') as pivots
+        and kind in ('pivot', 'confirm') and outcome = 'done') as pivots,
+        (select count(*) from ${store.table('saga_call')} as c where c.incarnation = s.incarnation
+          and position = ${JOB_CALL.position} and outcome <> 'refused') as effects
       from ${store.table('saga')} as s where id = ${id} and incarnation = ${incarnation}`,
   )
   return found

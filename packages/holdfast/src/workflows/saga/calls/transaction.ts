@@ -9,10 +9,10 @@ import type { StepCall } from '../../participant/step.ts'
 import { type AttemptContext, laterContext } from '../attempts/single-attempt.ts'
 import type { TransactionStepOptions } from '../definition.ts'
 import type { BranchPosition } from '../execution/branch-position.ts'
+import { commitWithRow, readCall } from '../execution/commit-with-row.ts'
 import { finishedAs } from '../execution/compensate.ts'
 import { retryStatement } from '../execution/retry-statement.ts'
 import type { SagaRun } from '../execution/saga-run.ts'
-import { readCalls } from '../journal/call-statements.ts'
 import { staleEpochError } from '../journal/journal.ts'
 import { refusalOf, writeCall } from '../journal/journal-statements.ts'
 import { type CallRow, STAGE } from '../journal/rows.ts'
@@ -119,10 +119,7 @@ async function throughBarrier(
   return result
 }
 
-/**
- * Runs `work` and writes the call's journal row in one transaction. Only one attempt can commit, because all
- * attempts write the same row. A duplicate attempt rolls back and returns the stored row.
- */
+/** Runs `work` and writes the call's journal row in one transaction. */
 async function withRow(
   run: SagaRun,
   context: AttemptContext,
@@ -130,42 +127,14 @@ async function withRow(
   work: TransactionFunction,
   rowOf: (value: unknown) => CallRow,
 ): Promise<RecordedByAttempt> {
-  const { store } = run.env
-  let written: CallRow | undefined
   const { position, stage } = rowOf(undefined)
-  if (context.attempt > 1) {
-    const earlier = await readCall(run, position)
-    if (earlier !== undefined && earlier.stage >= stage) return new RecordedByAttempt(earlier)
-  }
-  // `writeCall` checks that the store still has these earlier writes. Get the list before the transaction
-  // begins, because later writes might not be visible in the transaction.
-  const { premises } = run.writer
-  try {
-    await store.transaction(
-      async (tx) => {
-        written = rowOf(await supervisor.call([tx], () => work(tx, context)))
-        await writeCall(tx, { ...run.writer.author, premises }, written)
-      },
-      { ...supervisor.limits, signal: context.signal },
-    )
-    run.writer.wrote(written as CallRow, premises)
-    return new RecordedByAttempt(written as CallRow)
-  } catch (error) {
-    if (refusalOf(error) === 'stale') {
-      run.lose(staleEpochError(run.writer.author))
-      throw staleEpochError(run.writer.author)
-    }
-    const earlier = await readCall(run, position)
-    if (earlier === undefined) throw error
-    return new RecordedByAttempt(earlier)
-  }
-}
-
-async function readCall({ env: { store }, row }: SagaRun, position: string): Promise<CallRow | undefined> {
-  const calls = await store.transaction((tx) => readCalls(tx, [row.incarnation], position), {
-    readOnly: true,
-  })
-  return calls.get(row.incarnation)?.[0]
+  const options = { ...supervisor.limits, signal: context.signal }
+  const row = await commitWithRow(
+    run,
+    { position, stage, mayExist: context.attempt > 1, options },
+    async (tx) => rowOf(await supervisor.call([tx], () => work(tx, context))),
+  )
+  return new RecordedByAttempt(row)
 }
 
 /**

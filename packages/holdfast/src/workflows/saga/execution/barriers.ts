@@ -19,7 +19,11 @@ export class Barriers {
   of(store: Store, name: string): Participant {
     const saga = this.#sagas.find((one) => one.name === name)
     // The barrier needs its rows to reject late attempts, however soon the saga itself is deleted.
-    const retentionMs = Math.max(saga?.options.retentionMs ?? 0, STEP_RETENTION_MS)
+    const retentionMs = Math.max(
+      saga?.options.retentionMs ?? 0,
+      saga?.options.failureRetentionMs ?? 0,
+      STEP_RETENTION_MS,
+    )
     if (saga !== undefined) used.set(saga, (used.get(saga) ?? new Set()).add(store))
     return createParticipant(store, `saga/${name}`, retentionMs)
   }

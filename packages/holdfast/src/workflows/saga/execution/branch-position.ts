@@ -4,7 +4,8 @@ import { parseError, restoreError } from '../../../core/error-record.ts'
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import { checkArguments, isName } from '../../../core/validation/arguments.ts'
 import { runningStep } from '../attempts/single-attempt.ts'
-import { type CallKind, type CallRow, STAGE, sagaIdentity } from '../journal/rows.ts'
+import { type Drawn, seedOf } from '../journal/drawn-values.ts'
+import { type CallKind, type CallRow, STAGE } from '../journal/rows.ts'
 import { never } from './active-calls.ts'
 import type { SagaRun } from './saga-run.ts'
 
@@ -168,7 +169,7 @@ export class BranchPosition {
   }
 
   assertUsable(name: string): void {
-    if (runningStep.getStore()?.saga === this.run.identity)
+    if (runningStep.getStore()?.run === this.run)
       throw new HoldfastError('CONFIG_INVALID', {
         subject: `"${name}"`,
         problems: [
@@ -322,16 +323,16 @@ export class BranchPosition {
     return false
   }
 
-  /** Returns pseudo-random bytes that are the same on every replay, also after a retry. */
-  draw(): Buffer {
-    const { identity, row } = this.run
+  /** Returns pseudo-random bytes that are the same on every replay. */
+  draw(what: Drawn): Buffer {
+    const { run, path } = this
     const work = runningStep.getStore()
-    const isInside = work?.saga === identity
+    const isInside = work?.run === run
     if (isInside) work.drawn += 1
     else this.#drawn += 1
     const seed = isInside
       ? `${work.key}\n${work.drawn}`
-      : `${sagaIdentity(row.id, row.incarnation)}\n${this.path}\n${this.#drawn}`
+      : `${seedOf(run.calls.keptDraws, what, path, this.#drawn) ?? run.identity}\n${path}\n${this.#drawn}`
     return createHash('sha256').update(seed).digest()
   }
 }

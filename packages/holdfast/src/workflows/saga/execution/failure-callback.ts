@@ -8,12 +8,14 @@ import { decodeResult } from '../../../core/validation/codec.ts'
 import { COMPENSATION_RETRY } from '../attempts/retry-policy.ts'
 import { readRefusedStart } from '../journal/refused-start.ts'
 import type { CompensationCause } from './cancellation.ts'
+import { runJobAttempt } from './job-attempt.ts'
 import type { SagaRun } from './saga-run.ts'
 
 const TIMEOUT_MS = 900_000
 
 export function registerFailureCallback(run: SagaRun): void {
-  const { onFailure } = run.env.definition
+  const { code } = run.env.definition
+  const onFailure = typeof code === 'function' ? undefined : code.onFailure
   // The callback relies on its input's schema.
   if (onFailure === undefined || readRefusedStart(run.row.input) !== undefined) return
   run.reversals.set('#compensate', {
@@ -23,9 +25,11 @@ export function registerFailureCallback(run: SagaRun): void {
     lacksBarrier: false,
     phase: 'compensate',
     prepare: async () => run.cancellation.cause?.kind === 'failed' && { result: undefined },
-    async compensate(context) {
+    async compensate(attempt, _result, row) {
       const { error } = run.cancellation.cause as CompensationCause
-      await onFailure(restoreError(error), decodeResult(run.row.input), context)
+      await runJobAttempt(run, row, attempt, (context) =>
+        onFailure(restoreError(error), { ...context, input: decodeResult(run.row.input) }),
+      )
       return undefined
     },
   })

@@ -1,3 +1,4 @@
+import { type KeptDraws, readKeptDraws } from '../journal/drawn-values.ts'
 import { type CallRow, markerRow, STAGE } from '../journal/rows.ts'
 
 /** The in-memory copy of one saga's call rows, by position. Includes rows that are not durable yet. */
@@ -6,8 +7,10 @@ export class RecordedCalls {
   /** The positions of loaded calls that the replay has not reached yet. */
   readonly #unreplayed = new Set<string>()
   #lastOrder = 0
+  readonly keptDraws: readonly KeptDraws[]
 
   constructor(loaded: readonly CallRow[]) {
+    this.keptDraws = readKeptDraws(loaded)
     for (const row of loaded) {
       this.set(row)
       this.#lastOrder = Math.max(this.#lastOrder, row.beginOrder)

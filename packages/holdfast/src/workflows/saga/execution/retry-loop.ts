@@ -10,6 +10,7 @@ import { type Attempt, attemptKey } from '../attempts/late-attempts.ts'
 import {
   isFinal,
   isNotApplied,
+  isOwnRefusal,
   isUnavailable,
   type ResolvedPolicy,
   retryDelayMs,
@@ -21,7 +22,8 @@ import {
   attemptOnce,
   idempotencyKey,
 } from '../attempts/single-attempt.ts'
-import { type CallRow, STAGE } from '../journal/rows.ts'
+import type { AnySaga } from '../definition.ts'
+import { type CallRow, PLAIN_KINDS, STAGE } from '../journal/rows.ts'
 import { never } from './active-calls.ts'
 import { EarlierAttempts } from './earlier-attempts.ts'
 import { retryStatement } from './retry-statement.ts'
@@ -167,7 +169,7 @@ async function attemptInTurn<T>(
     return ended
   } catch (thrown) {
     if (!hasTurn) return undefined
-    const { error, unknown, isRunning } = failureOf(checkEpoch(thrown, context))
+    const { error, unknown, isRunning } = failureOf(run, call, checkEpoch(thrown, context))
     if (isRunning && !run.over) run.abandon(current)
     return {
       error,
@@ -239,10 +241,23 @@ function compensationRules(run: SagaRun, { step }: CallRow, phase: AttemptPhase)
   }
 }
 
-function failureOf(thrown: unknown): { error: unknown; unknown: boolean; isRunning?: boolean } {
+function failureOf(
+  run: SagaRun,
+  call: CallRow,
+  thrown: unknown,
+): { error: unknown; unknown: boolean; isRunning?: boolean } {
   if (thrown instanceof AbortedError)
     return { error: thrown.cause, unknown: true, isRunning: thrown.isRunning }
-  return { error: thrown, unknown: !isNotApplied(thrown) }
+  return { error: thrown, unknown: !provesNoEffect(run.env.definition, call, thrown) }
+}
+
+/** Decides whether an error speaks for the whole attempt. */
+function provesNoEffect({ kind, hooks }: AnySaga, call: CallRow, error: unknown): boolean {
+  // A job may have committed its transactions before it refuses.
+  if (kind === 'job') return false
+  // In a declared transaction, each plain step is one call that Holdfast makes.
+  const isApplicationCode = PLAIN_KINDS.has(call.kind) && hooks === undefined
+  return isApplicationCode ? isOwnRefusal(error) : isNotApplied(error)
 }
 
 /**

@@ -113,6 +113,9 @@ interface StoredCall {
 
 const numberOrNull = (value: unknown): number | null => (value === null ? null : Number(value))
 
+/** Excludes the named transactions of jobs. Each is read when it is called, and no retry removes it. */
+export const IS_REPLAYED = sql.raw("kind <> 'job-transaction'")
+
 /** Returns the calls of each saga, oldest first. The map's key is the saga's `incarnation`. */
 export async function readCalls(
   tx: Pick<TransactionBase, 'store' | 'query'>,
@@ -125,7 +128,7 @@ export async function readCalls(
   const rows = await tx.query<StoredCall>(
     sql`select ${sql.names(CALL)} from ${store.table('saga_call')}
       where ${store.dialect.isOneOf(sql.ident('incarnation'), 'bigint', incarnations)}
-      ${position === undefined ? sql`` : sql`and position = ${position}`} order by incarnation, begin_order`,
+      and ${position === undefined ? IS_REPLAYED : sql`position = ${position}`} order by incarnation, begin_order`,
   )
   for (const row of rows)
     found.get(Number(row.incarnation))?.push({

@@ -7,7 +7,7 @@
  * - no earlier saga with its debounce key is unfinished, and
  * - no operator has paused its kind.
  *
- * It then waits only for a slot: of a runner, and of its own limits. runner/schedule.ts hands those out.
+ * It then waits only for a slot: of a runner, and of its own limits. runner/scheduler.ts hands those out.
  */
 import { isPaused } from '../../../primitives/lease/pause.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'

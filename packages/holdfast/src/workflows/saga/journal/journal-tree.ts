@@ -7,6 +7,7 @@ import { type CallRow, childOf, type SagaRow, type SagaState } from './rows.ts'
 export interface JournalTree
   extends Pick<SagaRow, 'id' | 'incarnation' | 'name' | 'retryId' | 'state' | 'parentId'> {
   readonly reason: string | null
+  readonly isJob: boolean
   readonly hasEnded: boolean
   /** See the column `cause`. */
   readonly hasGivenUp: boolean
@@ -25,7 +26,7 @@ type Reader = Pick<TransactionBase, 'store' | 'query'>
 
 interface TreeRow
   extends Record<'id' | 'name' | 'status', string>,
-    Record<'parent_id' | 'reason' | 'cause' | 'start_key', string | null>,
+    Record<'kind' | 'parent_id' | 'reason' | 'cause' | 'start_key', string | null>,
     Record<'incarnation' | 'retry_id' | 'ended_at_ms' | 'held_epoch' | 'is_erased', unknown> {
   readonly state: SagaState
 }
@@ -34,7 +35,7 @@ interface TreeRow
 export async function readTrees(tx: Reader, ids: readonly string[]): Promise<JournalTree[]> {
   if (ids.length === 0) return []
   const rows = await tx.query<TreeRow>(
-    sql`select id, incarnation, name, retry_id, state, status, parent_id, reason, cause, ended_at_ms, held_epoch, is_erased,
+    sql`select id, incarnation, name, kind, retry_id, state, status, parent_id, reason, cause, ended_at_ms, held_epoch, is_erased,
         coalesce(debounce_key, unique_key, former_key) as start_key
       from ${tx.store.table('saga')} where ${tx.store.dialect.isOneOf(sql`id`, 'text', ids)} order by id`,
   )
@@ -53,6 +54,7 @@ export async function readTrees(tx: Reader, ids: readonly string[]): Promise<Jou
       state: row.state,
       parentId: row.parent_id,
       reason: row.reason,
+      isJob: row.kind === 'job',
       hasEnded: row.ended_at_ms !== null,
       hasGivenUp: row.cause !== null,
       isHeld: row.held_epoch !== null,

@@ -5,7 +5,7 @@
 import { wakeAfter } from '../../../store/orm/call-in.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Transaction } from '../../../store/store.ts'
-import { insertCalls } from './call-statements.ts'
+import { IS_REPLAYED, insertCalls } from './call-statements.ts'
 import type { RetryPlan } from './retry-plan.ts'
 import { callerOf, childOf, type NewSaga, newIncarnation, STAGE } from './rows.ts'
 import { CANCEL, endOfChild, IS_APPLICATION_SIGNAL } from './signals.ts'
@@ -16,7 +16,7 @@ export async function restart(tx: Transaction, plan: RetryPlan, { isChild = fals
   const { table, dialect } = tx.store
   const { saga, kept, children } = plan
   const isOwn = sql`incarnation = ${saga.incarnation}`
-  await tx.execute(sql`delete from ${table('saga_call')} where ${isOwn}`)
+  await tx.execute(sql`delete from ${table('saga_call')} where ${isOwn} and ${IS_REPLAYED}`)
   await insertCalls(
     tx,
     saga.incarnation,

@@ -15,8 +15,9 @@
  * @see docs/design/0049-retries-and-callbacks.md
  */
 import { chainOf, parseError } from '../../../core/error-record.ts'
+import { keepDraws, mayUseIds, seesKeptIds } from './drawn-values.ts'
 import type { JournalTree } from './journal-tree.ts'
-import { ABANDONED, type CallKind, type CallRow, markerRow, STAGE } from './rows.ts'
+import { ABANDONED, begunJobRow, type CallKind, type CallRow, callerOf, markerRow, STAGE } from './rows.ts'
 
 export interface RetryPlan {
   readonly saga: JournalTree
@@ -26,6 +27,8 @@ export interface RetryPlan {
   readonly children: readonly RetryPlan[]
   /** The names of the dropped calls that have or may have an effect. `ship/label` is a call of the child `ship`. */
   readonly repeats: readonly string[]
+  /** The names of the compensated calls that run again, although they may have used an id that stays. */
+  readonly reusers: readonly string[]
   /** Why the saga cannot continue, even if the operator accepts the repeats. */
   readonly refusal: string | undefined
 }
@@ -36,17 +39,20 @@ export interface RetryStart {
   readonly from?: string | undefined
   /** The code receives the outcome of this call again, because an operator has changed it. */
   readonly corrected?: CallRow | undefined
+  /** True if an ancestor has drawn values, which may be in the saga's input. */
+  readonly hasDrawnInput?: boolean
 }
 
-export function planRetry(saga: JournalTree, { from, corrected }: RetryStart = {}): RetryPlan {
+export function planRetry(saga: JournalTree, { from, corrected, hasDrawnInput }: RetryStart = {}): RetryPlan {
   const calls = saga.calls.filter(({ step }) => step !== '')
   const first = from === undefined ? corrected : findCall(calls, from)
   const refusal = from !== undefined && first === undefined ? noSuchCall(from, calls) : refusalToCut(saga)
-  if (refusal !== undefined) return { saga, kept: [], children: [], repeats: [], refusal }
+  if (refusal !== undefined) return { saga, kept: [], children: [], repeats: [], reusers: [], refusal }
 
   const forced = new Set(from === undefined ? [] : callsFrom(first as CallRow, calls))
   const cut = findCut(saga, calls, forced, first)
   const decided = decidedBefore(cut, calls, forced)
+  const hasDrawn = hasDrawnInput === true || calls.some(({ idsDrawn }) => idsDrawn > 0)
   const children: [step: string, plan: RetryPlan][] = []
   function nextVersion(row: CallRow): CallRow | undefined {
     if (row.madeAfter >= cut) return undefined
@@ -54,14 +60,23 @@ export function planRetry(saga: JournalTree, { from, corrected }: RetryStart = {
     if (decided.includes(row) || isLoser(row, decided)) return { ...row, deliveryOrder: 0 }
     const child = saga.children.get(row.step)
     const inner = row === first && from !== row.step ? from?.slice(row.step.length + 1) : undefined
-    const continues = child !== undefined && (inner !== undefined || (!forced.has(row) && mayContinue(child)))
+    const continues =
+      child !== undefined && (inner !== undefined || (!forced.has(row) && mayContinue(child, row)))
     if (!continues) return atTheCut(saga, row, forced.has(row))
-    children.push([row.step, planOfChild(child, inner)])
+    const plan = planOfChild(child, { from: inner, hasDrawnInput: hasDrawn })
+    // A child that continues keeps its input, and with it the ids that its compensated calls have used.
+    if (hasDrawn && plan.refusal === undefined && !plan.kept.some(mayUseIds)) return undefined
+    children.push([row.step, plan])
     return reopened(row)
   }
-  const versions = calls.map(nextVersion)
+  const versions = withoutEmptyGroups(calls.map(nextVersion))
   const kept = versions.filter((row) => row !== undefined)
   const dropped = calls.filter((_, i) => versions[i] === undefined)
+  const seeds = keepDraws(callerOf(saga), saga.calls, kept)
+  if (seeds !== undefined) kept.push(seeds)
+  // The row remembers the job's first identity, so its key stays, as its transactions do.
+  if (saga.isJob && kept.length === 0 && !saga.waitsForCode)
+    kept.push({ ...begunJobRow(calls[0]?.beganAtMs ?? 0), caller: calls[0]?.caller ?? null })
   // A confirmed reservation cannot be cancelled, so the saga stays past its point of no return.
   if (kept.some(({ stage }) => stage === STAGE.confirmed))
     kept.push(markerRow('confirm', null, 0, saga.calls[0]?.beganAtMs ?? 0))
@@ -73,6 +88,12 @@ export function planRetry(saga: JournalTree, { from, corrected }: RetryStart = {
       ...dropped.flatMap((row) => effectsOf(saga, row)),
       ...children.flatMap(([step, plan]) => plan.repeats.map((inner) => `${step}/${inner}`)),
     ],
+    reusers: [
+      ...dropped.flatMap((row) =>
+        row.stage === STAGE.compensated && seesKeptIds(seeds, row) ? row.step : [],
+      ),
+      ...children.flatMap(([step, plan]) => plan.reusers.map((inner) => `${step}/${inner}`)),
+    ],
     refusal: refusalOfChildren(saga, dropped, children),
   }
 }
@@ -81,8 +102,8 @@ export function planRetry(saga: JournalTree, { from, corrected }: RetryStart = {
 export function effectsOf(saga: JournalTree, row: CallRow): string[] {
   const child = saga.children.get(row.step)
   const isReversed = row.stage === STAGE.compensated
-  // If a completed child counts as compensated, a function of its parent has reversed all that it did.
-  if (child !== undefined && !(isReversed && child.state === 'completed'))
+  // If a job or a completed child counts as compensated, a function of its parent has reversed all that it did.
+  if (child !== undefined && !(isReversed && (child.isJob || child.state === 'completed')))
     return child.calls.flatMap((inner) => effectsOf(child, inner)).map((step) => `${row.step}/${step}`)
   const hasOnlyRefusedAttempts = row.outcome === null && row.attempts > 0 && !saga.isHeld
   const isVoid =
@@ -98,6 +119,7 @@ const WITHOUT_EFFECT: ReadonlySet<CallKind> = new Set([
   'patch',
   'compensate',
   'confirm',
+  'seeds',
 ])
 
 // --- the cut -----------------------------------------------------------------------------------------------
@@ -211,12 +233,23 @@ function reopened(row: CallRow): CallRow {
   }
 }
 
-function mayContinue(child: JournalTree): boolean {
+/** A group that begins again without any of its calls is made anew, so that it keeps no drawn value. */
+function withoutEmptyGroups(versions: readonly (CallRow | undefined)[]): (CallRow | undefined)[] {
+  const isOpenGroup = (row: CallRow): boolean => isGroup(row) && row.stage === STAGE.begun
+  const others = versions.filter((row): row is CallRow => row !== undefined && !isOpenGroup(row))
+  return versions.map((row) =>
+    row !== undefined && isOpenGroup(row) && !others.some((inner) => isUnder(inner, row)) ? undefined : row,
+  )
+}
+
+function mayContinue(child: JournalTree, call: CallRow): boolean {
+  // The parent has reversed what the job did under its key.
+  if (child.isJob && call.stage === STAGE.compensated) return false
   return child.hasEnded && child.state !== 'completed' && refusalToCut(child) === undefined
 }
 
-function planOfChild(child: JournalTree, from: string | undefined): RetryPlan {
-  const plan = planRetry(child, { from })
+function planOfChild(child: JournalTree, start: RetryStart): RetryPlan {
+  const plan = planRetry(child, start)
   return child.hasEnded ? plan : { ...plan, refusal: `it has not ended; retry "${child.id}" itself` }
 }
 

@@ -13,7 +13,7 @@ import { canRun } from '../journal/can-run.ts'
 import { kindsAs } from '../journal/columns.ts'
 import { mayMatch } from '../journal/mismatches.ts'
 import { begunInWindow } from './rates.ts'
-import { type Candidate, freeSlots, type Usage } from './schedule.ts'
+import { type Candidate, freeSlots, type Usage } from './scheduler.ts'
 
 export interface Search {
   readonly owner: string
@@ -93,7 +93,9 @@ export function readHeadsOfKeys(
 const KEY_HEADS_MAX = 2_000
 
 /** A statement with `select *` would not be prepared. */
-const COLUMNS = sql.raw('s.id, s.name, s.flow_key, s.urgency, s.poll_at_ms, s.begun, s.cancel, s.crashes')
+const COLUMNS = sql.raw(
+  's.id, s.name, s.flow_key, s.urgency, s.poll_at_ms, s.place, s.begun, s.cancel, s.crashes',
+)
 
 /** Returns a FROM clause with the first due sagas of each lane, under the alias `s`. */
 function headsOf(
@@ -107,7 +109,7 @@ function headsOf(
   // The subquery hides the limit. If the planner expected fewer rows than that, it would sort the whole lane.
   const first = sql`from ${table('saga')} as s where ${inLane} and ${canRun(store)}
     and ${mayMatch(store, owner)} and crashes < ${crashesRefused}${isUnlocked}
-    order by poll_at_ms limit (select cast(${room} as integer))`
+    order by poll_at_ms, place limit (select cast(${room} as integer))`
   return dialect.lateral
     ? sql`${lanes} as lane cross join lateral (select ${COLUMNS} ${first}${locksHeads ? dialect.forUpdate({ skipLocked: true }) : sql``}) as s`
     : sql`${lanes} as lane cross join ${table('saga')} as s on s.rowid in (select rowid ${first})`
@@ -117,12 +119,12 @@ function headsOf(
 function select(store: Store, heads: Sql, limit: number, limited: AnySaga | undefined): Sql {
   return sql`select ${COLUMNS},
       ${begunInWindow(store, limited?.name ?? '', limited?.options.rate, sql`s.flow_key`)} as used
-    from (select ${COLUMNS}, row_number() over (partition by s.name order by s.urgency desc, s.poll_at_ms) as place from ${heads}) as s
-    where place <= ${limit}`
+    from (select ${COLUMNS}, row_number() over (partition by s.name order by s.urgency desc, s.poll_at_ms, s.place) as n from ${heads}) as s
+    where n <= ${limit}`
 }
 
 interface StoredCandidate
-  extends Record<'urgency' | 'poll_at_ms' | 'begun' | 'cancel' | 'crashes' | 'used', unknown> {
+  extends Record<'urgency' | 'poll_at_ms' | 'place' | 'begun' | 'cancel' | 'crashes' | 'used', unknown> {
   readonly id: string
   readonly name: string
   readonly flow_key: string | null
@@ -135,6 +137,7 @@ async function read(tx: Transaction, statement: Sql): Promise<Candidate[]> {
     key: row.flow_key ?? '',
     urgency: Number(row.urgency),
     dueAtMs: Number(row.poll_at_ms),
+    place: Number(row.place),
     hasBegun: Number(row.begun) === 1,
     isCancelled: Number(row.cancel) === 1,
     crashes: Number(row.crashes),

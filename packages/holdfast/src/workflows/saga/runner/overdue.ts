@@ -1,12 +1,13 @@
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
+import { AWAITS_ITS_TURN } from '../journal/debounce.ts'
 import { isPastNoReturn } from '../journal/signals.ts'
 
 const BATCH = 1_000
 
 /** An SQL condition that is true if the saga with the alias `s` has timed out before its pivot. */
 export function isOverdue(store: Store): Sql {
-  return sql`deadline_at_ms <= (select ${store.dialect.nowMs}) and not ${isPastNoReturn(store, sql`s`)}`
+  return sql`deadline_at_ms <= (select ${store.dialect.nowMs}) and not ${AWAITS_ITS_TURN} and not ${isPastNoReturn(store, sql`s`)}`
 }
 
 /** Lets the waiting sagas that have timed out bypass their limits, as cancelled ones do. Skips locked rows. */

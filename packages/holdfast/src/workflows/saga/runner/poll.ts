@@ -5,11 +5,18 @@ import type { Store } from '../../../store/store.ts'
 import { isKindPaused } from '../journal/can-run.ts'
 import { kindsAs } from '../journal/columns.ts'
 import { RUNNERS } from '../journal/holders.ts'
+import { IS_ARMED } from '../journal/tables.ts'
 import { unreadFor } from './events.ts'
 
-export interface Poll {
+/** Selects the work of one runner. */
+export interface Wanted {
   readonly kinds: readonly string[]
   readonly owner: string
+  /** The names of the schedules that it declares. */
+  readonly declared: readonly string[]
+}
+
+interface Poll extends Wanted {
   /** The due sagas of a kind are counted up to this number. */
   readonly maxCount: number
 }
@@ -27,6 +34,10 @@ export interface PollResult {
   readonly unread: readonly string[]
   /** The kinds whose start SQL or Python has requested. */
   readonly requested: readonly string[]
+  /** The kinds that have a schedule whose time has come. Its unfinished run may still hold it back. */
+  readonly ticking: readonly string[]
+  /** The time until the next tick of another kind, or Infinity. */
+  readonly tickInMs: number
   readonly paused: readonly string[]
   /** The number of other runners that have one of the kinds. */
   readonly peers: number
@@ -39,7 +50,7 @@ export interface PollResult {
 
 interface PollRow
   extends Record<'now_ms' | 'peers' | 'is_registered' | 'has_expired', unknown>,
-    Record<'due_at_ms' | 'unread' | 'requested' | 'is_paused' | 'due' | 'crashes', unknown> {
+    Record<'due_at_ms' | 'tick_at_ms' | 'unread' | 'requested' | 'is_paused' | 'due' | 'crashes', unknown> {
   /** Null in the only row, if no kind has work. */
   readonly kind: string | null
 }
@@ -57,13 +68,17 @@ export async function pollKinds(store: Store, poll: Poll): Promise<PollResult> {
         (select 1 from ${table('saga_runner')} where owner = ${poll.owner} limit 1) as is_registered,
         case when ${hasExpiredRunner(store)} then 1 else 0 end as has_expired)
       select fleet.*, found.*, ${ofDue(sql`count(*)`)} as due, ${ofDue(sql`max(crashes)`)} as crashes
-      from fleet left join ${firstWork(store, poll)} on due_at_ms is not null or unread is not null or requested is not null or is_paused = 1`,
+      from fleet left join ${firstWork(store, poll)} 
+        on coalesce(due_at_ms, tick_at_ms, unread, requested) is not null or is_paused = 1`,
   )
   const fleet = rows[0] as PollRow
   const nowMs = Number(fleet.now_ms)
   const kinds = rows.filter((row): row is PollRow & { kind: string } => row.kind !== null)
   const active = kinds.filter(({ is_paused }) => Number(is_paused) === 0)
+  const ticks = active.map(({ kind, tick_at_ms }) => ({ kind, inMs: Number(tick_at_ms ?? Infinity) - nowMs }))
   return {
+    ticking: ticks.filter(({ inMs }) => inMs <= 0).map(({ kind }) => kind),
+    tickInMs: Math.min(...ticks.map(({ inMs }) => (inMs > 0 ? inMs : Infinity))),
     due: active
       .map((row) => ({ name: row.kind, count: Number(row.due), crashes: Number(row.crashes) }))
       .filter(({ count }) => count > 0),
@@ -75,7 +90,9 @@ export async function pollKinds(store: Store, poll: Poll): Promise<PollResult> {
     hasExpiredRunner: Number(fleet.has_expired) === 1,
     nowMs,
     idleMs: Math.min(
-      ...active.map((row) => ((row.unread ?? row.requested) === null ? Number(row.due_at_ms) - nowMs : 0)),
+      ...active.map((row) =>
+        (row.unread ?? row.requested) === null ? Number(row.due_at_ms ?? Infinity) - nowMs : 0,
+      ),
     ),
   }
 }
@@ -83,11 +100,13 @@ export async function pollKinds(store: Store, poll: Poll): Promise<PollResult> {
 /** Bounds `maxCount`. As a constant in the statement, it also bounds the planner's estimate. */
 export const COUNT_MAX = 200
 
-/** A table expression with the first waiting saga, unread event and requested start of each kind. */
-export function firstWork(store: Store, { kinds, owner }: Pick<Poll, 'kinds' | 'owner'>): Sql {
+/** A table expression with the first waiting saga, tick, unread event and requested start of each kind. */
+export function firstWork(store: Store, { kinds, owner, declared }: Wanted): Sql {
   const { dialect, table } = store
   return sql`(select g.kind,
       (select poll_at_ms from ${table('saga')} where name = g.kind and poll_at_ms is not null and urgency >= 0 order by poll_at_ms limit 1) as due_at_ms,
+      (select next_at_ms from ${table('saga_schedule')} where saga_name = g.kind and ${IS_ARMED}
+        and (is_declared = 0 or ${dialect.isOneOf(sql`name`, 'text', declared)}) order by next_at_ms limit 1) as tick_at_ms,
       (select number from ${table('saga_signal')} where ${unreadFor(store, owner)} limit 1) as unread,
       (select number from ${table('saga_request')} where name = g.kind order by number limit 1) as requested,
       case when ${isKindPaused(store, sql`g.kind`)} then 1 else 0 end as is_paused

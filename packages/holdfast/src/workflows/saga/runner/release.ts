@@ -30,7 +30,7 @@ export async function sweep(
 function readHeld(store: Store, { owner, leaseEpoch }: Holder) {
   const isOwn = sql`holder = ${owner} and held_epoch = ${leaseEpoch}`
   return store.read<{ id: string; holder: string; is_own: number }>(
-    sql`select id, holder, case when ${isOwn} then 1 else 0 end as is_own from ${store.table('saga')} where ${IS_HELD}
+    sql`select id, holder, case when ${isOwn} then 1 else 0 end as is_own from ${store.table('saga')} where (${IS_HELD} or (held_epoch is not null and ended_at_ms is not null))
       and (${isOwn} or (holder, held_epoch) not in (select name, epoch from ${store.table('lease')} where scope = ${RUNNERS} and ${isLeased(store)}))`,
   )
 }
@@ -79,11 +79,17 @@ export async function release(
       // Lock first. In one statement, the lease of a newer holder could be missing from the snapshot.
       const lock = sql`select id from ${table('saga')} where ${dialect.isOneOf(sql`id`, 'text', ids)}${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`
       const locked = (await tx.query<{ id: string }>(lock)).map(({ id }) => id)
-      const rows = await tx.query<{ id: string; name: string; incarnation: unknown }>(
-        sql`select id, name, incarnation from ${table('saga')} as s where ${dialect.isOneOf(sql`id`, 'text', locked)} and held_epoch + 0 is not null and ${isLost}`,
+      const found = await tx.query<{ id: string; name: string; incarnation: unknown; ended_at_ms: unknown }>(
+        sql`select id, name, incarnation, ended_at_ms from ${table('saga')} as s where ${dialect.isOneOf(sql`id`, 'text', locked)} and held_epoch + 0 is not null and ${isLost}`,
       )
-      for (const name of new Set(rows.map((row) => row.name))) tx.afterCommit(() => wakeRunner(store, name))
-      if (rows.length === 0) return 0
+      for (const name of new Set(found.map((row) => row.name))) tx.afterCommit(() => wakeRunner(store, name))
+      const ended = found.filter((row) => row.ended_at_ms !== null).map(({ id }) => id)
+      if (ended.length > 0)
+        await tx.execute(
+          sql`update ${table('saga')} set held_epoch = null where ${dialect.isOneOf(sql`id`, 'text', ended)}`,
+        )
+      const rows = found.filter((row) => row.ended_at_ms === null)
+      if (rows.length === 0) return ended.length
       const incarnations = rows.map((row) => Number(row.incarnation))
       await markUnknown(tx, incarnations)
       return tx.execute(

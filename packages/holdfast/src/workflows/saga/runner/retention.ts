@@ -5,7 +5,7 @@ import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../../store/store.ts'
 import type { AnySaga } from '../definition.ts'
 import { barrierStoresOf } from '../execution/barriers.ts'
-import { SAGA_EXPIRES } from '../journal/tables.ts'
+import { RETENTION, SAGA_EXPIRES } from '../journal/tables.ts'
 
 export const sagaExpiry: Expiry = {
   table: 'saga',
@@ -36,7 +36,7 @@ async function postpone(tx: Transaction, ids: readonly string[]): Promise<void> 
   if (ids.length === 0) return
   const { table, dialect } = tx.store
   await tx.execute(
-    sql`update ${table('saga')} set kept_ms = (${dialect.nowMs} - ended_at_ms) * 11 / 10 + 60000 - retention_ms
+    sql`update ${table('saga')} set kept_ms = (${dialect.nowMs} - ended_at_ms) * 11 / 10 + 60000 - ${sql.raw(RETENTION)}
       where ${dialect.isOneOf(sql`id`, 'text', ids)}`,
   )
 }
@@ -76,14 +76,15 @@ async function readOldestAgeMs(store: Store): Promise<number> {
 
 /** A child is kept as long as its parent, which may still compensate it or be retried. */
 function isKept({ dialect }: Store): Sql {
-  return sql`ended_at_ms is null or ended_at_ms + retention_ms > ${dialect.nowMs}`
+  return sql`ended_at_ms is null or ended_at_ms + ${sql.raw(RETENTION)} > ${dialect.nowMs}`
 }
 
 /** Returns an SQL condition that is true if the saga with this alias has an ancestor that meets `condition`. */
 export function hasAncestor({ table }: Store, saga: Sql, condition: Sql): Sql {
   return sql`(${saga}.parent_id is not null and exists (with recursive above as (
-      select parent_id, ended_at_ms, retention_ms from ${table('saga')} where id = ${saga}.parent_id
-      union select p.parent_id, p.ended_at_ms, p.retention_ms from above join ${table('saga')} as p on p.id = above.parent_id
+      select parent_id, ended_at_ms, retention_ms, failure_retention_ms, cause from ${table('saga')} where id = ${saga}.parent_id
+      union select p.parent_id, p.ended_at_ms, p.retention_ms, p.failure_retention_ms, p.cause
+      from above join ${table('saga')} as p on p.id = above.parent_id
     ) select 1 from above where ${condition}))`
 }
 

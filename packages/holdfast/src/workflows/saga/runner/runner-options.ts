@@ -2,13 +2,14 @@ import * as v from 'valibot'
 import type { Log } from '../../../core/diagnostics/log.ts'
 import { count, durationMs, type EntriesOf, flag } from '../../../core/validation/option-schemas.ts'
 import type { AnySaga } from '../definition.ts'
-import type { Recurring } from './recurring.ts'
+import type { DeclaredSchedule } from './declared-schedules.ts'
 
 /** The option `sagas` of `hf.worker`. */
 export interface SagaRunnerOptions {
   /**
-   * The maximum number of sagas that run concurrently. Waiting sagas do not count, and the run of a schedule may
-   * exceed it. One slot stays free for each idle kind of saga, up to a tenth. Default: 100, plus these free slots.
+   * The maximum number of jobs and sagas of all kinds that run concurrently. Waiting ones do not count, and the run of
+   * `hf.cron` may exceed it. One slot stays free for each idle kind, up to a tenth. Default: no common limit, and 10 of
+   * each kind. See `concurrencyPerWorker`.
    */
   readonly concurrency?: number | undefined
   /**
@@ -45,7 +46,7 @@ export interface ResolvedRunner extends v.InferOutput<typeof SagaRunnerSchema> {
   /** The sagas that this runner executes, with unique names. It ignores sagas with other names. */
   readonly sagas: readonly AnySaga[]
   /** Sagas that start on a schedule. One saga starts per scheduled time, even if there are many runners. */
-  readonly recurring: readonly Recurring[]
+  readonly schedules: readonly DeclaredSchedule[]
   /** The runner's label in `holdfast status`. Default: the host name and the process id. */
   readonly owner?: string | undefined
   /** A drain listens for no notifications. */

@@ -1,3 +1,5 @@
+import type { AnySaga } from '../definition.ts'
+
 /**
  * Shares the slots of one runner among the kinds of sagas.
  *
@@ -15,7 +17,7 @@ export class SlotShares {
   #idleKinds: number
   #turns = 0
 
-  /** `limits` has the `concurrencyPerWorker` of each kind, or Infinity. */
+  /** `limits` has the most slots that each kind may take. */
   constructor(slots: number, limits: ReadonlyMap<string, number>) {
     this.#slots = slots
     this.#limits = limits
@@ -68,9 +70,17 @@ export class SlotShares {
   }
 }
 
-/** Lets one kind run 100 sagas while the others are idle. A tenth of 111 slots is 11. */
-export function defaultSlots(kinds: number): number {
-  return 100 + Math.min(kinds - 1, 11)
+const SLOTS_PER_KIND = 10
+
+/** Gives each kind the default number of slots, unless the application has set a larger limit for the kind or the worker. */
+export function sharesOf(sagas: readonly AnySaga[], ofWorker: number | undefined): SlotShares {
+  const limits = new Map(
+    sagas.map(({ name, options: { concurrencyPerWorker, concurrency = 0, concurrencyPerKey = 0 } }) => [
+      name,
+      concurrencyPerWorker ?? Math.max(SLOTS_PER_KIND, concurrency, concurrencyPerKey, ofWorker ?? 0),
+    ]),
+  )
+  return new SlotShares(ofWorker ?? [...limits.values()].reduce((sum, limit) => sum + limit, 0), limits)
 }
 
 const IDLE = { active: 0, turn: 0 }

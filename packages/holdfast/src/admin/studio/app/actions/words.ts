@@ -73,10 +73,20 @@ export const ACTION_WORDS: Record<ActionName, Words> = {
     effect: 'Starts one extra run, as soon as no other run is unfinished.',
     isRequest: true,
   },
+  'schedules.pause': {
+    verb: 'Pause',
+    noun: 'schedule',
+    effect: 'Starts no further run. A run that has started goes on.',
+  },
+  'schedules.resume': {
+    verb: 'Resume',
+    noun: 'schedule',
+    effect: 'Runs the latest missed tick, and then continues.',
+  },
   'schedules.retire': {
     verb: 'Retire',
     noun: 'schedule',
-    effect: 'Forgets a schedule that you have deleted from the code. Its missed tick never runs.',
+    effect: 'Deletes a schedule that no process declares, with its input. Its missed tick never runs.',
     isRisky: true,
   },
   'sessions.end': {

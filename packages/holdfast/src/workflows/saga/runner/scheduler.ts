@@ -17,6 +17,7 @@ export interface Candidate {
   readonly key: string
   readonly urgency: number
   readonly dueAtMs: number
+  readonly place: number
   readonly hasBegun: boolean
   readonly isCancelled: boolean
   readonly crashes: number
@@ -69,7 +70,9 @@ export function schedule(
   const suspects = [...capacity.suspects]
   const picked: Candidate[] = []
   const shares = capacity.shares.copy()
-  const sorted = candidates.toSorted((a, b) => b.urgency - a.urgency || a.dueAtMs - b.dueAtMs)
+  const sorted = candidates.toSorted(
+    (a, b) => b.urgency - a.urgency || a.dueAtMs - b.dueAtMs || a.place - b.place,
+  )
   for (const saga of inTurns(sorted, shares)) {
     if (picked.length >= capacity.maxCount) break
     if (shares.roomFor(saga.name) === 0 && rankOf(saga) !== TICK_PRIORITY) continue

@@ -1,18 +1,35 @@
 /** Computes the ticks of a cron expression. */
 import { Cron } from 'croner'
+import { type Check, show } from '../../../core/validation/arguments.ts'
 
-export function canParse(cron: string, timezone: string | undefined): boolean {
+/** Checks that the expression and the time zone can be read, and have a tick in the future. */
+export function isCron(cron: string, timezone: string | undefined): Check {
   try {
-    return nextTick(cron, timezone, new Date()) !== null
+    // The library would take an instant for a schedule with one tick.
+    if (!cron.includes(':') && nextTick(cron, timezone, new Date()) !== null) return true
   } catch {
-    return false
+    // The problem is reported below.
   }
+  return `cannot read the cron expression ${show(cron)} or the timezone`
 }
 
 /** Returns the first scheduled time after `after`, or null if none exists. */
 export function nextTick(cron: string, timezone: string | undefined, after: Date): Date | null {
-  return new Cron(cron, { timezone: timezone ?? 'UTC', paused: true }).nextRun(after)
+  // Ticks are whole seconds. Many schedules share an expression, and evaluating it in a time zone costs more than a statement.
+  const key = `${cron}\n${timezone}\n${Math.floor(after.getTime() / 1_000)}`
+  if (!computed.has(key)) {
+    if (computed.size >= COMPUTED_MAX) computed.clear()
+    computed.set(
+      key,
+      new Cron(cron, { timezone: timezone ?? 'UTC', paused: true }).nextRun(after)?.getTime() ?? null,
+    )
+  }
+  const atMs = computed.get(key) ?? null
+  return atMs === null ? null : new Date(atMs)
 }
+
+const COMPUTED_MAX = 1_000
+const computed = new Map<string, number | null>()
 
 /** Returns the latest scheduled time after `afterMs` and up to `nowMs`, or undefined if none exists. */
 export function latestTick(

@@ -1,0 +1,66 @@
+import { sql } from '../../../store/sql/sql.ts'
+import {
+  parseRunId,
+  type ScheduleRow,
+  selectSchedules,
+} from '../../../workflows/saga/journal/schedule-rows.ts'
+import { IS_ARMED } from '../../../workflows/saga/journal/tables.ts'
+import { nextTick } from '../../../workflows/saga/journal/ticks.ts'
+import type { ScheduleQuery, ScheduleView } from '../model.ts'
+import { findKeys } from '../paging/groups.ts'
+import { allOf, type BoundedReader } from '../paging/reader.ts'
+
+const DECLARED_MAX = 1_000
+
+export async function listSchedules(
+  { store }: BoundedReader,
+  { kind, after, limit }: ScheduleQuery & { readonly limit: number },
+): Promise<ScheduleView[]> {
+  const where = allOf(
+    kind !== undefined && sql`saga_name = ${kind}`,
+    after !== undefined && sql`name > ${after}`,
+  )
+  return (await selectSchedules(store, sql`${where} order by name limit ${limit}`)).map(toView)
+}
+
+/**
+ * Returns the schedules whose lag operators watch: all declared ones, and the earliest of each kind among those that were
+ * set at run time. A schedule that an operator has paused by its name has no lag.
+ */
+export async function readWatchedSchedules(reader: BoundedReader): Promise<ScheduleView[]> {
+  const { store } = reader
+  const rows = await selectSchedules(
+    store,
+    sql`is_declared = 1 and paused_by is null order by name limit ${DECLARED_MAX}`,
+  )
+  const { keys } = await findKeys(reader, { table: 'saga_schedule', columns: ['saga_name'] })
+  for (const { saga_name } of keys) {
+    const earliest = sql`saga_name = ${saga_name} and ${IS_ARMED} and is_declared = 0 order by next_at_ms limit 1`
+    rows.push(...(await selectSchedules(store, earliest)))
+  }
+  return rows.map(toView)
+}
+
+function toView({
+  name,
+  saga,
+  cron,
+  timezone,
+  run,
+  isPaused,
+  isDeclared,
+  ...row
+}: ScheduleRow): ScheduleView {
+  const nextAtMs = nextTick(cron, timezone, new Date(row.lastTickMs))?.getTime() ?? null
+  return {
+    name,
+    kind: saga,
+    isDeclared,
+    cron,
+    timezone,
+    last: run && { atMs: parseRunId(run.id)?.atMs ?? row.lastTickMs, sagaId: run.id, state: run.state },
+    nextAtMs,
+    lagMs: Math.max(0, row.nowMs - Math.min(nextAtMs ?? Infinity, row.requestedAtMs ?? Infinity)),
+    isPaused,
+  }
+}

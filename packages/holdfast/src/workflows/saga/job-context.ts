@@ -1,0 +1,56 @@
+/** The types of a job's function. execution/job-attempt.ts implements its context. */
+import type { Stored } from '../../core/validation/codec.ts'
+import type { OwnTransaction, TransactionOptions } from '../../store/store.ts'
+import type { ResolvedPolicy } from './attempts/retry-policy.ts'
+
+/** The second argument of a job's function, and of its `onFailure`. */
+export interface JobContext<Tx = OwnTransaction> {
+  /** The id of the job. */
+  readonly id: string
+  /** The idempotency key, a UUID. All attempts of a job share it, also after an operator's retry. */
+  readonly key: string
+  /** The number of this attempt, starting at 1. */
+  readonly attempt: number
+  /** The time of the job's `start` on the database's clock, before any delay. All attempts see the same time. */
+  readonly startedAt: Date
+  /** Aborts when the attempt times out, the job is cancelled or abandoned, or the worker stops or loses its lease. */
+  readonly signal: AbortSignal
+  /**
+   * Runs `work` in a transaction that commits once per job and `name`, and returns its result as it was stored: see `Stored`.
+   * Later attempts get that result without running `work`, also after an operator's retry. The order of the calls does
+   * not matter. `onFailure` has names of its own.
+   *
+   * `name` has 1 to 400 characters. In a loop, put the item's id into it. The transaction has `timeoutMs` (default 60,000),
+   * and cannot commit after its worker has lost the job. An attempt ends only when its transactions have ended.
+   *
+   * @throws CONFIG_INVALID, which is final, if this attempt has already used `name` for a transaction that has not failed
+   * @throws the errors of `hf.transaction`, and the reason of `signal`
+   * @see Skiadopoulos et al., "DBOS: A DBMS-oriented Operating System" (2022)
+   * @example
+   * ```ts
+   * const invoice = hf.job('invoice', async (order: Order, { transaction }) => {
+   *   await transaction('reserve', (tx) => reserve(tx, order))
+   * })
+   * ```
+   */
+  transaction<Result>(
+    this: void,
+    name: string,
+    work: (tx: Tx) => Result | PromiseLike<Result>,
+    options?: JobTransactionOptions,
+  ): Promise<Stored<Result>>
+}
+
+export type JobTransactionOptions = Pick<TransactionOptions, 'isolation' | 'timeoutMs'>
+
+/** The function of a job, with its checked options. */
+export interface JobWork {
+  readonly work: (input: unknown, context: JobContext<unknown>) => unknown
+  /** The time limit of each attempt. */
+  readonly timeoutMs: number
+  readonly retry: ResolvedPolicy
+  /** Runs durably before the job ends as `failed`. See execution/failure-callback.ts. */
+  readonly onFailure:
+    | ((error: Error, context: JobContext<unknown> & { readonly input: unknown }) => unknown)
+    | undefined
+}

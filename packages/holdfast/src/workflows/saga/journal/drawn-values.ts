@@ -1,0 +1,108 @@
+/**
+ * Decides which values of `s.id()` and `s.random()` survive a retry. Uses no clock and no I/O.
+ *
+ * A value is a hash of a seed, the path of its branch and its number in that branch. The seed is the saga's identity,
+ * which each retry replaces. If every value stayed, a payment that was refunded would be "paid" again under its old name.
+ * If none stayed, a kept call would have stored an id that the code no longer knows.
+ *
+ * The rule: **a value stays only if a kept call may have used it.** A call can use the earlier values of its own branch
+ * and of the branches around it, and those of a finished `s.all` or `s.race` in these branches. A wait cannot use an id,
+ * but a random number may have decided that the code waits.
+ *
+ * Each retry appends what it keeps to the row `#seeds`. A value has the seed of the oldest identity since which every
+ * retry has kept it.
+ */
+import { type CallKind, type CallRow, markerRow } from './rows.ts'
+
+export type Drawn = 'id' | 'random'
+
+/** What one retry has kept of the values that were current under `identity`. */
+export interface KeptDraws extends Readonly<Record<Drawn, Prefix>> {
+  readonly identity: string
+}
+
+interface Prefix {
+  /** How many values stay, by the path of their branch. */
+  readonly counts: Readonly<Record<string, number>>
+  /** The groups in whose branches all values stay. */
+  readonly groups: readonly string[]
+}
+
+export function readKeptDraws(calls: readonly CallRow[]): KeptDraws[] {
+  return JSON.parse(calls.find(({ kind }) => kind === 'seeds')?.result ?? '[]')
+}
+
+/** Returns the former identity that seeds this value, or undefined if the value is new since the latest retry. */
+export function seedOf(
+  retries: readonly KeptDraws[],
+  what: Drawn,
+  path: string,
+  number: number,
+): string | undefined {
+  const stays = ({ counts, groups }: Prefix): boolean =>
+    number <= (counts[path] ?? 0) || groups.some((step) => path.startsWith(`${step}/`))
+  return retries[retries.findLastIndex((retry) => !stays(retry[what])) + 1]?.identity
+}
+
+/** Returns the row `#seeds` for the journal that keeps `kept` of `calls`, or undefined if no value stays. */
+export function keepDraws(
+  identity: string,
+  calls: readonly CallRow[],
+  kept: readonly CallRow[],
+): CallRow | undefined {
+  const retry = { identity, id: prefixOf(calls, kept.filter(mayUseIds)), random: prefixOf(calls, kept) }
+  if (isEmpty(retry.random)) return undefined
+  return markerRow('seeds', JSON.stringify([...readKeptDraws(calls), retry]), 0, calls[0]?.beganAtMs ?? 0)
+}
+
+const CANNOT_USE_IDS: ReadonlySet<CallKind> = new Set([
+  'sleep',
+  'receive',
+  'all',
+  'race',
+  'patch',
+  'confirm',
+  'seeds',
+])
+
+export function mayUseIds({ kind }: CallRow): boolean {
+  return !CANNOT_USE_IDS.has(kind)
+}
+
+/** True if a kept call fixes an id of this call's branch, or of a branch around it. */
+export function seesKeptIds(seeds: CallRow | undefined, { position }: CallRow): boolean {
+  const { counts = {} } = readKeptDraws(seeds ? [seeds] : []).at(-1)?.id ?? {}
+  return Object.keys(counts).some((path) => position.startsWith(path))
+}
+
+function prefixOf(calls: readonly CallRow[], users: readonly CallRow[]): Prefix {
+  const groups = new Map(
+    calls.flatMap((row) => (row.kind === 'all' || row.kind === 'race' ? [[row.step, row]] : [])),
+  )
+  const counts: Record<string, number> = {}
+  /** The last delivery before a user of the branch was made. */
+  const received = new Map<string, number>()
+  for (const user of users)
+    for (let row: CallRow | undefined = user; row !== undefined; row = groups.get(groupOf(pathOf(row)))) {
+      const path = pathOf(row)
+      if (row.idsDrawn > (counts[path] ?? 0)) counts[path] = row.idsDrawn
+      received.set(path, Math.max(received.get(path) ?? 0, user.madeAfter))
+    }
+  const finished = [...groups.values()].filter(
+    (group) => group.deliveryOrder > 0 && group.deliveryOrder <= (received.get(pathOf(group)) ?? 0),
+  )
+  return { counts, groups: finished.map(({ step }) => step) }
+}
+
+function isEmpty({ counts, groups }: Prefix): boolean {
+  return Object.keys(counts).length + groups.length === 0
+}
+
+function pathOf({ position }: CallRow): string {
+  return position.slice(0, position.lastIndexOf('/') + 1)
+}
+
+/** Returns `book` for the branch `book/flight/`. */
+function groupOf(path: string): string {
+  return path.split('/').slice(0, -2).join('/')
+}
