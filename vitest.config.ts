@@ -68,6 +68,7 @@ const ONLY_IN_FULL_RUN = [
   '**/store/migrations/under-load.fault.test.ts',
   // The plans for a large backlog.
   'test/idle/no-jit.e2e.test.ts',
+  'test/idle/waiting-jobs.e2e.test.ts',
   // Rates of idle processes.
   'test/idle/growth.e2e.test.ts',
   'test/idle/many-stores.e2e.test.ts',

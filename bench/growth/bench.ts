@@ -15,6 +15,7 @@ import {
   underSnapshot,
   waitFor,
 } from '../../test/idle/growth.ts'
+import { BACKLOGS, pagesBesideJobs } from '../../test/idle/waiting-jobs.ts'
 import type { Bench } from '../lib/bench.ts'
 import { atMost, type BenchTarget, type Sample, toRows } from '../lib/report.ts'
 import { withDatabase } from '../lib/server.ts'
@@ -109,6 +110,16 @@ export const bench: Bench = {
       leaders: async () =>
         note('30 idle leaders', 'statements/s', await on((url) => idleLeaders(url, 10_000)), 15),
       drain: async () => note('idle drain', 'statements', await on(idleDrain), 100),
+      async jobs() {
+        for (const [name, backlog] of Object.entries(BACKLOGS)) {
+          const few = await on((url) => pagesBesideJobs(url, 10_000, backlog))
+          const many = await on((url) => pagesBesideJobs(url, Math.max(10_000, 1_000_000 * scale), backlog))
+          for (const [operation, pages] of Object.entries(few)) {
+            note(`jobs ${name}: ${operation}`, 'pages', pages)
+            note(`jobs ${name}: ${operation}, growth`, 'times', (many[operation] as number) / pages, 2)
+          }
+        }
+      },
       async stores() {
         const count = Math.ceil(200 * scale)
         const { connections, statements } = await on((url) => idleStores(url, count, 20_000))

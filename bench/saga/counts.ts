@@ -138,8 +138,8 @@ function statementsPerChild(url: string, children: number): Promise<number> {
 function idleCpuPercent(url: string, scale: number): Promise<number> {
   return withHoldfast(url, async (hf, pool) => {
     const reminder = hf.saga('reminder', async () => {})
-    await pool.query(`insert into holdfast.holdfast_saga (id, incarnation, name, state, started_at_ms, due_at_ms)
-      select i, i, 'reminder', 'running', now_ms, now_ms + 86400000
+    await pool.query(`insert into holdfast.holdfast_saga (id, incarnation, name, phase, started_at_ms, due_at_ms)
+      select i, i, 'reminder', 'forward', now_ms, now_ms + 86400000
       from generate_series(1, 100000) as i, (select extract(epoch from now()) * 1000 as now_ms) as clock`)
     await pool.query('vacuum analyze')
     await hf.worker([reminder]).start()

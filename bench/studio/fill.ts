@@ -20,11 +20,12 @@ export async function fill(pool: pg.Pool, rows: number): Promise<void> {
         select i, ${START_MS} + i, ${START_MS} + i, i % 16, 'topic-' || i % 4, 'm' || i, 'order-' || i, ${PAYLOAD} from generate_series(1, ${rows / 5}) as i;
       insert into holdfast.holdfast_outbox (name, partition_no, message_id, topic, message_key, payload)
         select 'backlog', i % 16, 'm' || i, 'topic-0', 'order-' || i, ${PAYLOAD} from generate_series(1, ${rows}) as i;
-      insert into holdfast.holdfast_saga (id, incarnation, name, state, begun, started_at_ms, ended_at_ms, held_epoch, input, reason)
+      insert into holdfast.holdfast_saga (id, incarnation, name, phase, begun, started_at_ms, ended_at_ms, held_epoch, input, reason, cause, waits_for)
         select 'order-' || i, i, 'saga-' || i % 3,
-          case when i <= 20 then 'stuck' when i % 2 = 0 then 'completed' else 'running' end, 1, ${START_MS} + i,
+          case when i <= 20 then 'stuck' when i % 2 = 0 then 'completed' else 'forward' end, 1, ${START_MS} + i,
           case when i > 20 and i % 2 = 0 then ${START_MS} + i end, case when i % 200 = 101 then 1 end, ${PAYLOAD},
-          case when i <= 20 then '{"group":"3fa2c19b70","headline":"declined","message":"declined"}' when i % 10 = 1 then 'retry of do "charge"' when i % 2 = 1 then 'signal "paid"' end
+          case when i <= 20 then '{"group":"3fa2c19b70","headline":"declined","message":"declined"}' end,
+          case when i <= 20 then '3fa2c19b70' end, case when i <= 20 then null when i % 10 = 1 then 'retry' when i % 2 = 1 then 'signal' end
         from generate_series(1, ${rows / 10}) as i;
       insert into holdfast.holdfast_saga_call (incarnation, position, begin_order, stage, kind, step, ids_drawn, outcome, attempts, failures, began_at_ms)
         select i, n, n, 1, 'step', 'step-' || n, 0, 'done', 0, 0, ${START_MS} + i from generate_series(1, ${rows / 10}) as i, generate_series(1, 3) as n`),

@@ -79,6 +79,8 @@ const BROKER_ROWS = {
 const SAGA_ROWS = {
   start: [TX, anything(undefined), options()],
   startMany: [TX, must([], 'an array')],
+  schedule: [TX, anything(undefined), required({ id: 'i', cron: '0 9 * * *' })],
+  unschedule: [TX, must('i')],
   run: [anything(undefined), options()],
   get: [must('i')],
 }

@@ -113,4 +113,5 @@ export class Ledger {
 export const had = ({ actions }: OrderRecord, ...names: string[]): boolean =>
   actions.some(({ action }) => names.includes(action))
 
-export const isActive = (state: string): boolean => state === 'running' || state === 'compensating'
+export const isActive = (state: string): boolean =>
+  ['scheduled', 'queued', 'running', 'retrying', 'waiting', 'compensating'].includes(state)

@@ -139,7 +139,7 @@ const LEDGER = [
 const OBSERVED = `select *, (select string_agg(phase, ' ' order by n) from effect where id = ended.id) as effects
   from (
     select id, (select max(failures) from counted where incarnation = s.incarnation) as counted
-      from holdfast.holdfast_saga as s where state not in ('running', 'compensating')
+      from holdfast.holdfast_saga as s where phase not in ('forward', 'compensating')
     union select id, 0 from effect where phase = 'event'
     union select message_key, 1 from holdfast.holdfast_dead_letter
   ) as ended`

@@ -53,4 +53,4 @@ export type {
 } from './workflows/saga/definition.ts'
 export type { SagaHandle, StartedHandle } from './workflows/saga/handle.ts'
 export type { JobContext } from './workflows/saga/job-context.ts'
-export type { SagaState } from './workflows/saga/journal/rows.ts'
+export type { SagaState } from './workflows/saga/journal/states.ts'

@@ -38,7 +38,10 @@ class Saga:
 
     id: str
     name: str
-    state: Literal["running", "compensating", "stuck", "completed", "failed", "cancelled"]
+    state: Literal[
+        "scheduled", "queued", "running", "retrying", "waiting",
+        "compensating", "stuck", "completed", "failed", "cancelled",
+    ]  # fmt: skip
     output: Any
     message: str | None
     step: str | None

@@ -65,7 +65,10 @@ service Participant {
 struct Saga {
   1: required string id
   2: required string name
-  /** "running", "compensating", "stuck", "completed", "failed" or "cancelled" */
+  /**
+   * "scheduled", "queued", "running", "retrying", "waiting" or "compensating" while it continues by itself.
+   * Then "stuck", "completed", "failed" or "cancelled".
+   */
   3: required string state
   /** Set if the saga has completed. */
   4: optional string outputJson

@@ -19,7 +19,7 @@ const CAUSES_MAX = 6
 const FRAMES_MAX = 10
 const MESSAGE_MAX = 2_000
 /** The length of `ErrorRecord.group`. */
-export const GROUP_LENGTH = 10
+const GROUP_LENGTH = 10
 
 /** The errors that `restoreError` has built. Recording one again must not change it. */
 const restored = new WeakMap<object, ErrorRecord>()
@@ -57,7 +57,7 @@ export function recordError(value: unknown, during?: string): ErrorRecord {
   }
 }
 
-/** Returns `recordError` as JSON. It begins with the group, which the table `saga` relies on. */
+/** Returns `recordError` as JSON. */
 export function errorJson(thrown: unknown): string {
   return JSON.stringify(recordError(thrown))
 }

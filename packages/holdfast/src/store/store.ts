@@ -38,6 +38,8 @@ export interface TransactionOptions {
    * library then opens the transaction, and `applicationTx` returns the library's object.
    */
   readonly application?: boolean | undefined
+  /** True if a worker or a participant runs that callback. */
+  readonly isSupervised?: boolean | undefined
   /** True if the transaction runs whatever the schema version is. Public functions in it still check that. */
   readonly mayLackTables?: boolean | undefined
 }
@@ -49,7 +51,11 @@ export interface Store extends AsyncDisposable {
   /** The PostgreSQL schema of Holdfast's tables. Undefined if the search path decides, and on SQLite. */
   readonly schema: string | undefined
   /** See transaction/schema-check.ts. */
-  readonly schemaCheck: { state: 'due' | 'failed' | 'passed'; hasCitus?: boolean }
+  readonly schemaCheck: {
+    state: 'due' | 'failed' | 'passed'
+    hasCitus?: boolean
+    sessionIdleLimitMs?: number
+  }
   /** Carries the application's async context with messages and sagas. */
   readonly context?: ContextCarrier | undefined
   /** Returns the quoted name of one of Holdfast's tables, with its schema and prefix. */
@@ -201,7 +207,7 @@ export type Transaction = BegunTransaction | JoinedTransaction
 /** An open transaction of Holdfast or of the application's library. `callIn` checks it at run time. */
 export type AnyTransaction = Transaction | object
 
-export interface PrepareOptions extends Pick<TransactionOptions, 'application'> {
+export interface PrepareOptions extends Pick<TransactionOptions, 'application' | 'isSupervised'> {
   /** Runs just before PREPARE, in the same round trip if possible. Skipped if the transaction is empty. */
   readonly last: Sql
   readonly isolation?: Isolation

@@ -92,6 +92,7 @@ const busy: Status = {
   ],
   sagas: {
     inFlight: 7,
+    isCapped: false,
     stuck: 1,
     oldestAgeMs: 90_000,
     unheld: 2,

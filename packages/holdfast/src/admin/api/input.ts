@@ -12,6 +12,7 @@ import {
   storedName,
   valueThat,
 } from '../../core/validation/option-schemas.ts'
+import { SAGA_STATES, SAGA_WAITS } from '../../workflows/saga/journal/states.ts'
 import { encodeSagaValue } from '../../workflows/saga/journal/value.ts'
 import { isReply } from '../../workflows/saga/message-step.ts'
 import type {
@@ -56,10 +57,8 @@ export const SAGAS: EntriesOf<SagaSelection> = {
   name: field,
   key: field,
   cause: field,
-  state: v.optional(oneOf('running', 'compensating', 'stuck', 'completed', 'failed', 'cancelled')),
-  waitsFor: v.optional(
-    oneOf('operator', 'retry', 'timer', 'signal', 'reply', 'child', 'queue', 'runner', 'step', 'code'),
-  ),
+  state: v.optional(oneOf(...SAGA_STATES)),
+  waitsFor: v.optional(oneOf(...SAGA_WAITS)),
   olderThanMs,
   search: field,
 }

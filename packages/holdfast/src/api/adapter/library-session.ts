@@ -32,6 +32,7 @@ import { returnsRows } from '../../store/sql/control.ts'
 import { translateSqliteError } from '../../store/sqlite/sqlite-errors.ts'
 import type { PreparedEnd, Row } from '../../store/store.ts'
 import { runAsCallbackOf } from '../../store/transaction/enclosing-scope.ts'
+import { setIdleLimit } from '../../store/transaction/idle-limit.ts'
 import { isRetriable } from '../../store/transaction/is-retriable.ts'
 import { LateUndo, lateUndoError } from '../../store/transaction/late-undo.ts'
 import type { OwnScope } from '../../store/transaction/own-scope.ts'
@@ -108,7 +109,8 @@ export class LibrarySession<Tx> implements Session {
     )
   }
 
-  async #setUp({ adapter, server, open }: Opener<Tx>, { isolation, readOnly, application }: BeginOptions) {
+  async #setUp({ adapter, server, open }: Opener<Tx>, options: BeginOptions) {
+    const { isolation, readOnly, application } = options
     const { tx, inContext } = this.#opened
     if (open !== adapter.transaction) {
       checkArguments(
@@ -128,6 +130,8 @@ export class LibrarySession<Tx> implements Session {
     }
     const level = isolation === undefined ? '' : ` isolation level ${isolation.replace('-', ' ')}`
     if (level || readOnly) await this.#run(`set transaction${level}${readOnly ? ' read only' : ''}`)
+    // The library has sent BEGIN, so the limit costs a round trip. A request is spared that, because it holds no lease.
+    if (options.isSupervised && server !== undefined) await this.#run(setIdleLimit(options.idleLimitMs))
     const client = server && (await inContext(() => adapter.clientOf?.(tx)))
     this.#identified = await server?.identify(this, client as PgClientLike | undefined)
     if (this.#isMarked && server === undefined) await this.#run(`select ${MARK}`)

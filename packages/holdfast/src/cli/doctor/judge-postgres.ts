@@ -116,7 +116,7 @@ function idleInTransaction({ settings }: PostgresFacts, { leaseMs }: PoolPlan): 
   return warning(
     'idle-in-transaction',
     found,
-    `a process that freezes inside a transaction keeps its row locks and blocks the process that takes over. Set the timeout to the lease duration: alter role … set idle_in_transaction_session_timeout = '${leaseMs}ms'`,
+    `Holdfast limits the transactions that it begins, but a process that freezes inside one that your library has begun keeps its row locks. Set the timeout to the lease duration: alter role … set idle_in_transaction_session_timeout = '${leaseMs}ms'`,
   )
 }
 

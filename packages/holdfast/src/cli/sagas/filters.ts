@@ -1,30 +1,21 @@
 import { findSagas } from '../../admin/api/actions/named-sagas.ts'
-import { SAGA_STATES } from '../../admin/api/actions/targets.ts'
+import { STATES_OF_ACTION } from '../../admin/api/actions/targets.ts'
 import type { ActionRequest } from '../../admin/api/model/actions.ts'
 import type { SagaAction, SagaSelection } from '../../admin/api/model/sagas.ts'
 import type { Admin } from '../../admin/api/model.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import type { Store } from '../../store/store.ts'
-import type { SagaState } from '../../workflows/saga/journal/rows.ts'
+import { SAGA_STATES, type SagaState } from '../../workflows/saga/journal/states.ts'
 import { parseAge } from '../age.ts'
 import { usageError } from '../cli-error.ts'
 import { hasFlag, type Invocation, type OptionSpec, textValue } from '../command.ts'
 import { STORE_OPTIONS } from '../open-store.ts'
 import { runAs } from '../with-admin.ts'
 
-export const FILTER_STATES: readonly SagaState[] = [
-  'running',
-  'compensating',
-  'stuck',
-  'completed',
-  'failed',
-  'cancelled',
-]
-
 export const SAGA_FILTERS: Readonly<Record<string, OptionSpec>> = {
   name: { type: 'string', value: 'NAME', summary: 'filter by saga name' },
   key: { type: 'string', value: 'KEY', summary: 'filter by the key, unique key or debounce key' },
-  state: { type: 'string', value: 'STATE', summary: `filter by state: ${FILTER_STATES.join(', ')}` },
+  state: { type: 'string', value: 'STATE', summary: `filter by state: ${SAGA_STATES.join(', ')}` },
   cause: {
     type: 'string',
     value: 'ID',
@@ -72,7 +63,7 @@ export async function checkSelectedIds(
   { ids }: SagaSelection,
 ): Promise<void> {
   if (ids === undefined) return
-  const states = SAGA_STATES[action]
+  const states = STATES_OF_ACTION[action]
   for (const { id, state } of await findSagas(store, ids)) {
     if (!states.includes(state))
       throw new HoldfastError('SAGA_STATE', {
@@ -97,8 +88,8 @@ export function readSagaFilter(invocation: Invocation): SagaSelection {
   const state = textValue(invocation, 'state')
   const cause = textValue(invocation, 'cause')
   const olderThan = textValue(invocation, 'older-than')
-  if (state !== undefined && !FILTER_STATES.includes(state as SagaState))
-    throw usageError(`--state must be one of ${FILTER_STATES.join(', ')}, got "${state}"`)
+  if (state !== undefined && !SAGA_STATES.includes(state as SagaState))
+    throw usageError(`--state must be one of ${SAGA_STATES.join(', ')}, got "${state}"`)
   return {
     ...(invocation.positionals.length > 0 && { ids: invocation.positionals }),
     ...(name !== undefined && { name }),

@@ -1,5 +1,4 @@
 import type { SagaDetailsView, TimelineEntry } from '../../admin/api/model/sagas.ts'
-import { isWaitingJob } from '../../admin/api/waiting-job.ts'
 import { plural } from '../../core/text/plural.ts'
 import { printAge } from '../../core/text/print-age.ts'
 import { alignColumns } from '../text-table.ts'
@@ -19,7 +18,7 @@ const MARKS: Readonly<Record<string, string>> = {
 
 /** Formats a saga as a summary followed by one line per call. Times are relative to the saga's start. */
 export function printSagaTimeline(saga: SagaDetailsView): string[] {
-  const state = isWaitingJob(saga) ? 'waiting' : saga.state
+  const { state } = saga
   const head = alignColumns([
     [saga.isJob ? 'job' : 'saga', saga.name],
     ['id', saga.id],

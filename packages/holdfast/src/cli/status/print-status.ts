@@ -117,10 +117,10 @@ function warningsOf({ unattended, sagas, blockers, paused }: Status): string[] {
 
 function printSagas(sagas: Status['sagas']): string[] {
   if (sagas === undefined) return []
-  const { inFlight, stuck, oldestAgeMs, stepMs } = sagas
+  const { inFlight, isCapped, stuck, oldestAgeMs, stepMs } = sagas
   const oldest = inFlight + stuck === 0 ? '' : `, the oldest is ${printAge(oldestAgeMs)} old`
   return [
-    `sagas: ${inFlight} in flight, ${stuck} stuck${oldest}`,
+    `sagas: ${isCapped ? 'at least ' : ''}${inFlight} in flight, ${stuck} stuck${oldest}`,
     ...(stepMs ? [`  a step takes ${printAge(stepMs.p50)} (95th percentile: ${printAge(stepMs.p95)})`] : []),
   ]
 }

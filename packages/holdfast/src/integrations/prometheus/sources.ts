@@ -6,12 +6,12 @@ import type { BoundedReader } from '../../admin/api/paging/reader.ts'
 import { BLOCKED, PARKED, READY } from '../../admin/api/queries/delivery.ts'
 import { FAILURES } from '../../admin/api/queries/gave-up.ts'
 import { readLags } from '../../admin/api/queries/lag.ts'
-import { parseStatus } from '../../admin/api/queries/saga-summaries.ts'
-import { UNFINISHED } from '../../admin/api/queries/sagas.ts'
+import { groupSagas, UNFINISHED } from '../../admin/api/queries/saga-counts.ts'
 import { readWatchedSchedules } from '../../admin/api/queries/schedules.ts'
 import { readGroupStats } from '../../messaging/queue/stats.ts'
 import { selectNames } from '../../store/select-names.ts'
 import { sql } from '../../store/sql/sql.ts'
+import { inIndex } from '../../workflows/saga/journal/tables.ts'
 import type { Labels } from './series.ts'
 
 export interface Gauge {
@@ -157,14 +157,23 @@ export const SOURCES: readonly Source[] = [
   {
     name: 'sagas',
     count: GAUGES.sagas,
-    read: counting(UNFINISHED, ({ name, status }) => ({ saga: name, state: parseStatus(status).state })),
+    read: async (reader) => {
+      const { groups, hasMore } = await groupSagas(reader, UNFINISHED)
+      return {
+        amounts: groups.map(({ name, state, ...amount }) => ({ labels: { saga: name, state }, ...amount })),
+        hasMore,
+      }
+    },
   },
   {
     name: 'mismatched_sagas',
     count: GAUGES.mismatchedSagas,
-    read: counting({ ...UNFINISHED, includes: (status) => status.endsWith('/code') }, ({ name }) => ({
-      saga: name,
-    })),
+    read: counting(
+      { table: 'saga', columns: ['name'], partial: inIndex('mismatched'), time: 'mismatched_at_ms' },
+      ({ name }) => ({
+        saga: name,
+      }),
+    ),
   },
   {
     name: 'schedules',

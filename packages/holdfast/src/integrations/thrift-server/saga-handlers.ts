@@ -11,6 +11,7 @@ import type { Store } from '../../store/store.ts'
 import type { AnySaga } from '../../workflows/saga/definition.ts'
 import { sagaHandle } from '../../workflows/saga/handle.ts'
 import { SAGA_ID_LENGTH_MAX } from '../../workflows/saga/journal/rows.ts'
+import { isInFlight } from '../../workflows/saga/journal/states.ts'
 import { startAlone } from '../../workflows/saga/start.ts'
 import { startRequestedId } from '../../workflows/saga/start-requests.ts'
 import { firstLine } from './exceptions.ts'
@@ -105,5 +106,5 @@ export function sagaHandlers(store: Store, sagas: readonly AnySaga[]): MethodHan
 }
 
 function isOver({ state }: FoundSaga): boolean {
-  return state !== 'running' && state !== 'compensating'
+  return !isInFlight(state)
 }

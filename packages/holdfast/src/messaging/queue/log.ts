@@ -11,17 +11,13 @@ import { partitionOfMessage } from '../broker/partition.ts'
 import { OUTBOX_PARTITIONS } from '../outbox/tables.ts'
 import { serverChanged } from './origin-verifier.ts'
 
-/** The server ends a transaction that is idle for this long, so that a paused process cannot stop the queue. */
-const IDLE_MS = 5_000
-
 /** Locks the head until COMMIT, and reserves `count` offsets. Returns the first of them. */
 export async function reserveOffsets(tx: Transaction, count: number) {
   const { dialect, table } = tx.store
-  const limit = dialect.setIdleTimeout === undefined ? sql`` : sql`, (${dialect.setIdleTimeout(IDLE_MS)})`
   const [row] = await tx.query<{ next_offset: string; now_ms: string; server_run: number }>(
     sql`insert into ${table('queue_head')} as head (id, next_offset) values (1, ${BigInt(count)})
       on conflict (id) do update set next_offset = head.next_offset + ${BigInt(count)}
-      returning cast(next_offset as text) as next_offset, ${dialect.nowMs} as now_ms, ${dialect.serverRun} as server_run${limit}`,
+      returning cast(next_offset as text) as next_offset, ${dialect.nowMs} as now_ms, ${dialect.serverRun} as server_run`,
   )
   const first = BigInt(row?.next_offset ?? 0) - BigInt(count)
   return { first, nowMs: BigInt(row?.now_ms ?? 0), serverRun: Number(row?.server_run) }

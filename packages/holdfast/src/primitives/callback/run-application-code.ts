@@ -32,7 +32,7 @@ interface CallbackRules {
 
 export interface Supervisor {
   /** The options with which the caller opens its transactions. */
-  readonly limits: { readonly timeoutMs: number; readonly application: true }
+  readonly limits: { readonly timeoutMs: number; readonly application: true; readonly isSupervised: true }
   readonly hasWaited: boolean
   /** Calls the application's code, which works in `txs`. */
   call<T>(txs: readonly BegunTransaction[], code: () => T): Promise<Awaited<T>>
@@ -56,7 +56,7 @@ export async function runApplicationCode<T>(
       held.push(one)
     }
     return await attempt({
-      limits: { timeoutMs, application: true },
+      limits: { timeoutMs, application: true, isSupervised: true },
       hasWaited,
       call(txs, code) {
         // The application's hooks hold no connection, and may wait for other background work.

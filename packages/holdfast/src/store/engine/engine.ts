@@ -68,6 +68,10 @@ export interface BeginOptions {
   readonly urgent: boolean
   /** True if the transaction runs a callback of the application. */
   readonly application: boolean
+  /** True if a worker or a participant runs that callback. */
+  readonly isSupervised: boolean
+  /** How long PostgreSQL lets the transaction be idle. See `transaction/idle-limit.ts`. */
+  readonly idleLimitMs: number
   /** The time limit that `deadline` enforces. */
   readonly timeoutMs: number
   /** The transaction's deadline. It also ends the wait for a connection or for the write lock. */

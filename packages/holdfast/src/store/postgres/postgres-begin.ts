@@ -1,4 +1,5 @@
 import type { BeginOptions } from '../engine/engine.ts'
+import { setIdleLimit } from '../transaction/idle-limit.ts'
 import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
 import { sendTogether } from './postgres-pipeline.ts'
 import type { PgStatement } from './postgres-statements.ts'
@@ -7,7 +8,7 @@ import type { PgStatement } from './postgres-statements.ts'
  * Sends the BEGIN of one transaction to PostgreSQL. For SQLite, see `../sqlite/sqlite-session.ts`.
  *
  * BEGIN is delayed until the first statement. This saves a round trip, and a transaction without statements
- * sends nothing.
+ * sends nothing. The transaction's idle limit travels with BEGIN, unless COMMIT does too.
  *
  * `store.read` and `store.autocommit` do not send BEGIN. If Holdfast joins a transaction, the application's
  * library has already sent BEGIN.
@@ -15,14 +16,22 @@ import type { PgStatement } from './postgres-statements.ts'
 export class DelayedBegin {
   readonly #pool: PgPoolLike
   readonly #client: PgClientLike
-  readonly #text: string
+  readonly #control: { readonly before: string; readonly setting: string; readonly after: undefined }
   #isSent = false
 
-  constructor(pool: PgPoolLike, client: PgClientLike, { isolation, readOnly }: BeginOptions) {
+  constructor(pool: PgPoolLike, client: PgClientLike, { isolation, readOnly, idleLimitMs }: BeginOptions) {
     const level = isolation === undefined ? '' : ` isolation level ${isolation.replace('-', ' ')}`
     this.#pool = pool
     this.#client = client
-    this.#text = `begin${level}${readOnly ? ' read only' : ''}`
+    this.#control = {
+      before: `begin${level}${readOnly ? ' read only' : ''}`,
+      setting: setIdleLimit(idleLimitMs),
+      after: undefined,
+    }
+  }
+
+  get #text(): string {
+    return `${this.#control.before}; ${this.#control.setting}`
   }
 
   get isSent(): boolean {
@@ -31,10 +40,7 @@ export class DelayedBegin {
 
   /** Sends BEGIN and the first statement, in one round trip if the driver allows it. */
   async sendWith(statement: PgStatement): Promise<PgResultLike> {
-    const together = sendTogether(this.#pool, this.#client, statement, {
-      before: this.#text,
-      after: undefined,
-    })
+    const together = sendTogether(this.#pool, this.#client, statement, this.#control)
     if (together === undefined) await this.#client.query(this.#text)
     this.#isSent = true
     return together ?? this.#client.query(statement)
@@ -68,8 +74,13 @@ export class DelayedBegin {
     const onBegun = (): void => {
       hasBegun = true
     }
-    const control = { before: this.#text, after: undefined }
-    const together = sendTogether(this.#pool, this.#client, { name, text, values, parsing }, control, onBegun)
+    const together = sendTogether(
+      this.#pool,
+      this.#client,
+      { name, text, values, parsing },
+      this.#control,
+      onBegun,
+    )
     this.#isSent = together !== undefined
     return together?.catch(async (error: Error) => {
       if (!hasBegun) await this.#client.query(this.#text).catch(() => onNotBegun(error))
@@ -88,7 +99,7 @@ export class DelayedBegin {
    * cannot combine them, sends nothing and returns undefined. `after` can replace COMMIT with PREPARE.
    */
   sendWithCommit(statement: PgStatement, after = 'commit'): Promise<PgResultLike> | undefined {
-    const before = this.#isSent ? undefined : this.#text
+    const before = this.#isSent ? undefined : this.#control.before
     const together = sendTogether(this.#pool, this.#client, statement, { before, after })
     if (together !== undefined) this.#isSent = true
     return together

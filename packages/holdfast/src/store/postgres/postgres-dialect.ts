@@ -86,7 +86,6 @@ export const postgresDialect: Dialect = {
   forceDurableCommit: sql.raw(
     "(select case when current_setting('synchronous_commit') in ('off', 'local', 'remote_write') then set_config('synchronous_commit', 'on', true) end)",
   ),
-  setIdleTimeout: (ms) => sql`select set_config('idle_in_transaction_session_timeout', ${String(ms)}, true)`,
   serverRun: sql.raw(SERVER_RUN),
   xid: sql.raw('txid_current() % 4294967296'),
   databaseId: sql.raw(DATABASE_ID),

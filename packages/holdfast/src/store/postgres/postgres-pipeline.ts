@@ -75,7 +75,7 @@ function pipelinedQueryClass(Query: PgQueryClass): PipelinedQueryClass {
      */
     #name: string | undefined
     /** The command to which the next CommandComplete belongs. */
-    #next: 'before' | 'statement' | 'after' = 'statement'
+    #next: 'before' | 'setting' | 'statement' | 'after' = 'statement'
     readonly #onBegun: (() => void) | undefined
 
     constructor(
@@ -92,13 +92,17 @@ function pipelinedQueryClass(Query: PgQueryClass): PipelinedQueryClass {
       this.#onBegun = onBegun
     }
 
+    get #isBeforeStatement(): boolean {
+      return this.#next === 'before' || this.#next === 'setting'
+    }
+
     override requiresPreparation(): boolean {
       return true
     }
 
     override prepare(connection: PgConnection): void {
-      const { before } = this[PIPELINED_CONTROL]
-      if (before !== undefined) send(connection, before)
+      const { before, setting } = this[PIPELINED_CONTROL]
+      for (const text of [before, setting]) if (text !== undefined) send(connection, text)
       super.prepare(connection)
       if (before === undefined) return
       this.#next = 'before'
@@ -115,7 +119,8 @@ function pipelinedQueryClass(Query: PgQueryClass): PipelinedQueryClass {
     }
 
     override handleCommandComplete(message: unknown, connection: PgConnection): void {
-      if (this.#next === 'before') {
+      if (this.#next === 'before' && this[PIPELINED_CONTROL].setting !== undefined) this.#next = 'setting'
+      else if (this.#isBeforeStatement) {
         this.name = this.#name
         this.#next = 'statement'
         this.#onBegun?.()
@@ -126,7 +131,7 @@ function pipelinedQueryClass(Query: PgQueryClass): PipelinedQueryClass {
     }
 
     override handleError(error: Error, connection: PgConnection): void {
-      if (this.#next === 'before' && this.#name !== undefined)
+      if (this.#isBeforeStatement && this.#name !== undefined)
         delete connection.submittedNamedStatements?.[this.#name]
       super.handleError(error, connection)
     }

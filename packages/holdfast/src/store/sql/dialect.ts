@@ -105,9 +105,6 @@ export interface Dialect {
   /** The value of `xmin` in the rows that this transaction writes, as an integer. Null on SQLite. */
   readonly xid: Sql
 
-  /** Makes the server end this transaction if the client is idle for `ms`. Undefined on SQLite. */
-  readonly setIdleTimeout: ((ms: number) => Sql) | undefined
-
   /**
    * Builds one DELETE for a list of keys. `key` names the key columns, `rows` holds their values, and `where`
    * is an additional filter. The columns of `where` and `key` together must form a unique index. The

@@ -61,7 +61,6 @@ export const sqliteDialect: Dialect = {
   serverRun: sql.raw('0'),
   xid: sql.raw('null'),
   databaseId: sql.raw("''"),
-  setIdleTimeout: undefined,
   forceDurableCommit: sql.raw('null'),
   weakDurabilityQuery: sql.raw('select 1 as weak from pragma_synchronous where synchronous < 2'),
   notify: undefined,

@@ -12,6 +12,7 @@ import type { Engine, Session } from '../engine/engine.ts'
 import type { Store, TransactionOptions } from '../store.ts'
 import { awaitReply, isLateReply } from './await-reply.ts'
 import { enclosingScopes, runAsCallbackOf } from './enclosing-scope.ts'
+import { idleLimitMs } from './idle-limit.ts'
 import { isRetriable } from './is-retriable.ts'
 import { OwnScope } from './own-scope.ts'
 
@@ -31,7 +32,10 @@ interface UncommittedTransaction<T> {
 }
 
 interface CallbackOptions {
-  readonly mode: Pick<TransactionOptions, 'isolation' | 'readOnly' | 'urgent' | 'application'>
+  readonly mode: Pick<
+    TransactionOptions,
+    'isolation' | 'readOnly' | 'urgent' | 'application' | 'isSupervised'
+  >
   readonly attempt: number
   /** True if the transaction consists of one statement. */
   readonly alone?: boolean
@@ -51,6 +55,8 @@ export async function runCallback<T>(
     alone,
     urgent,
     application,
+    isSupervised: mode.isSupervised === true,
+    idleLimitMs: idleLimitMs(store, application ? deadline.ms : undefined),
     timeoutMs: deadline.ms,
     deadline,
   })

@@ -9,8 +9,10 @@ import { refuseNesting } from '../../store/orm/application-tx.ts'
 import { callIn } from '../../store/orm/call-in.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { AnyTransaction, Store, Transaction } from '../../store/store.ts'
-import { ABANDONED, ERASED_REASON, NEVER_BEGUN, type SagaEnd, type SagaState } from './journal/rows.ts'
+import { currentState } from './journal/current-state.ts'
+import { ABANDONED, ERASED_REASON, NEVER_BEGUN, type SagaEnd } from './journal/rows.ts'
 import { cancelIfPossible, insertSignal, isSaga } from './journal/signals.ts'
+import type { SagaState } from './journal/states.ts'
 import { encodeSagaValue } from './journal/value.ts'
 import { awaitResult } from './results.ts'
 
@@ -33,15 +35,14 @@ export interface SagaHandle<Output = unknown, Tx = AnyTransaction> {
     readonly signal?: AbortSignal
   }): Promise<Output>
   /**
-   * Returns the current state, without waiting for the saga. It is `waiting` during the delay of a start, and for a job
-   * until a worker has begun it.
+   * Returns the current state, without waiting for the saga. Lists and the command line show the same state.
    * @throws SAGA_NOT_FOUND if the saga does not exist
    * @example
    * ```ts
    * const isStuck = (await checkout.get(`checkout-${order.id}`).state()) === 'stuck'
    * ```
    */
-  state(): Promise<SagaState | 'waiting'>
+  state(): Promise<SagaState>
   /**
    * Makes the saga stop and compensate. Returns false, and does nothing, if the saga has ended or reached its point
    * of no return: it has begun its pivot or a confirmation. After true, the saga neither begins its pivot nor completes.
@@ -134,9 +135,8 @@ export function sagaHandle<Output>(
       )
     },
     async state() {
-      const [row] = await store.read<{ state: SagaState | 'waiting' }>(
-        sql`select case when state = 'running' and begun = 0 and (kind = 'job' or due_at_ms > ${store.dialect.nowMs})
-          then 'waiting' else state end as state from ${store.table('saga')} where ${isSaga(id, of?.name)}`,
+      const [row] = await store.read<{ state: SagaState }>(
+        sql`select ${currentState(store)} as state from ${store.table('saga')} as s where ${isSaga(id, of?.name)}`,
       )
       if (row === undefined) throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
       return row.state

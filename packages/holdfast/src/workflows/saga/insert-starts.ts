@@ -10,6 +10,7 @@
  * | an unfinished saga with the `uniqueKey` | does nothing, and returns that saga |
  * | an open saga with the debounce key | replaces its input. See debounce.ts |
  */
+
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Transaction } from '../../store/store.ts'
@@ -17,6 +18,7 @@ import { execute, query, type Steps } from '../../store/transaction/steps.ts'
 import { startDebounced } from './journal/debounce.ts'
 import type { NewSaga } from './journal/rows.ts'
 import { insertUnlessTaken } from './journal/start-statements.ts'
+import { inIndex } from './journal/tables.ts'
 
 export interface Started {
   /** The id of the saga that does the work. */
@@ -74,17 +76,18 @@ function* insertDebounced(tx: Transaction, sagas: readonly NewSaga[]): Steps<Sta
 }
 
 /** Such a saga has done nothing, and no parent waits for it. */
-const IS_FREE = sql.raw("state = 'cancelled' and begun = 0 and retry_id is null and parent_id is null")
+const IS_FREE = sql.raw("phase = 'cancelled' and begun = 0 and retry_id is null and parent_id is null")
 
 /** Takes no lock, so a repeated start in an open transaction delays no runner. */
 function* readExisting(tx: Transaction, sagas: readonly NewSaga[]): Steps<Existing[]> {
   const { table, dialect } = tx.store
-  const select = sql`select id, name, incarnation, input_hash, case when ended_at_ms is null then unique_key end as unique_key,
+  const select = sql`select id, name, incarnation, input_hash,
+    case when ended_at_ms is null and dedup = 'unique' then dedup_key end as unique_key,
     case when ${IS_FREE} then 1 else 0 end as is_free from ${table('saga')}`
   const ids = sagas.map(({ id }) => id)
   const keys = sagas.flatMap(({ uniqueKey }) => uniqueKey ?? [])
-  const withKey = sql` union all ${select} where name = ${sagas[0]?.name ?? ''} and ${dialect.isOneOf(sql`unique_key`, 'text', keys)}
-    and unique_key is not null and ended_at_ms is null`
+  const withKey = sql` union all ${select} where name = ${sagas[0]?.name ?? ''} and ${dialect.isOneOf(sql`dedup_key`, 'text', keys)}
+    and ${inIndex('dedup')} and dedup = 'unique'`
   const rows = yield* query<Existing>(
     tx,
     sql`${select} where ${dialect.isOneOf(sql`id`, 'text', ids)}${keys.length > 0 ? withKey : sql``}`,

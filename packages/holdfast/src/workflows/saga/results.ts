@@ -5,6 +5,8 @@ import { Wakeup } from '../../core/time/wakeup.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import type { SagaEnd } from './journal/rows.ts'
+import { isInFlight } from './journal/states.ts'
+import { IS_IN_FLIGHT } from './journal/tables.ts'
 import { runnersOf } from './local-runners.ts'
 
 /** The interval grows while no new caller arrives. */
@@ -106,7 +108,7 @@ class ResultPoll {
     const asked = ids.flatMap((id) => [...(this.callers.get(id) ?? [])].map((caller) => ({ id, caller })))
     try {
       const rows = await store.read<SagaEnd & { id: string; name: string }>(
-        sql`select id, name, state, output, case when state not in ('running', 'compensating') then reason end as reason
+        sql`select id, name, state, output, case when not ${IS_IN_FLIGHT} then reason end as reason
           from ${store.table('saga')} where ${store.dialect.isOneOf(sql`id`, 'text', ids)}`,
       )
       this.#outageStartMs = undefined
@@ -115,7 +117,7 @@ class ResultPoll {
         const row = found.get(id)
         if (row === undefined || row.name !== (caller.expectedName ?? row.name))
           caller.reject(new HoldfastError('SAGA_NOT_FOUND', { sagaId: id }))
-        else if (row.state !== 'running' && row.state !== 'compensating') caller.resolve(row)
+        else if (!isInFlight(row.state)) caller.resolve(row)
         else caller.expectedName = undefined
       }
     } catch (error) {

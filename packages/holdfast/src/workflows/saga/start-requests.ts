@@ -114,7 +114,7 @@ function refusedRow(saga: AnySaga, id: string, request: StartRequest, takenId?: 
   const row = newSaga(saga, id, input, { priority, timeoutMs, context: null })
   // It fails at once, and does not wait for its delay or for a limit.
   const limitMs = row.timeoutMs === null ? null : row.timeoutMs + (options.delayMs ?? 0)
-  return { ...row, flowKey: null, startedAtMs: requestedAtMs, timeoutMs: limitMs }
+  return { ...row, isLimited: false, startedAtMs: requestedAtMs, timeoutMs: limitMs }
 }
 
 function subjectOf({ id, debounce, uniqueKey }: NewSaga): string {

@@ -164,7 +164,7 @@ class TwoPhaseAttempt {
         await this.#worked.promise
         await failpoint('two-phase.preparing')
       },
-      { ...this.#limits, last, application: true },
+      { ...this.#limits, last, application: true, isSupervised: true },
     )
     return running.catch((error: unknown) => Promise.reject(beforeDecision(error)))
   }
@@ -181,7 +181,7 @@ class TwoPhaseAttempt {
         await this.#allPrepared.promise
         await this.#decideCommit(tx)
       },
-      { ...this.#limits, retry: { maxAttempts: 1 }, application: true },
+      { ...this.#limits, retry: { maxAttempts: 1 }, application: true, isSupervised: true },
     )
   }
 

@@ -25,22 +25,24 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
       await s.step('hold', () => input)
       if (s.sagaId === 'timer') await s.sleep('rest', HOUR_MS)
       if (s.sagaId === 'child') await s.child('part', child, undefined)
-      const pauseMs = s.sagaId === 'retry' ? 20 : HOUR_MS
+      const pauseMs = s.sagaId === 'retry' ? HOUR_MS / 4 : HOUR_MS
       if (s.sagaId.startsWith('retry'))
         await s.step('ship', fail, {
           retry: { maxAttempts: 1_000, initialDelayMs: pauseMs, maxDelayMs: pauseMs },
         })
       return s.receive('paid')
     })
-    for (const id of ['timer', 'signal', 'child', 'retry', 'retry-later'])
-      await order.start(store, SECRET, { id })
+    for (const id of ['timer', 'signal', 'child', 'retry-later']) await order.start(store, SECRET, { id })
     expect((await operations.now()).warnings).toMatchObject([{ kind: 'saga' }])
-    await using _runner = await startRunner(store, [order, child], { parkDelayMs: 50 })
+    const parking = await startRunner(store, [order, child])
     const groups = async () =>
-      (await operations.sagaGroups())?.groups.map((g) => `${g.name} ${g.waitsFor} ${g.count.value}`)
-    await expect
-      .poll(groups, { timeout: 20_000 })
-      .toEqual(['order child 1', 'order retry 2', 'order signal 1', 'order timer 1', 'part signal 1'])
+      (await operations.sagaGroups())?.groups.map((g) => `${g.name} ${g.state} ${g.count.value}`)
+    const waiting = ['order waiting 3', 'part waiting 1']
+    await expect.poll(groups, { timeout: 20_000 }).toEqual(['order retrying 1', ...waiting])
+    await parking.stop()
+    await using _runner = await startRunner(store, [order, child], { parkDelayMs: HOUR_MS / 2 })
+    await order.start(store, SECRET, { id: 'retry' })
+    await expect.poll(groups, { timeout: 20_000 }).toEqual(['order retrying 2', ...waiting])
     const failing = {
       waitsFor: 'retry',
       why: expect.stringMatching(/^Step ".*" failed: the gate is closed; it is retried$/),
@@ -230,5 +232,5 @@ it('reports no timer for a saga without a delay, although the clock advances dur
     await tx.execute('set local search_path = public, pg_catalog')
     await saga('order', async () => {}).start(tx, undefined)
   })
-  expect((await adminOf(store).sagaGroups())?.groups).toMatchObject([{ waitsFor: 'runner' }])
+  expect((await adminOf(store).sagaGroups())?.groups).toMatchObject([{ state: 'queued' }])
 })

@@ -31,7 +31,7 @@ beforeEach(async () => {
 const serve = (options: Partial<OnStores<StudioOptions>> = {}) =>
   listen(studio(store, { authorize: () => 'ada', ...options }))
 const isCancelled = async () =>
-  (await store.query("select 1 from holdfast_saga where status = 'cancelled'")).length > 0
+  (await store.query("select 1 from holdfast_saga where state = 'cancelled'")).length > 0
 
 async function planCancel(url: string, headers: HeaderValues = {}) {
   const reply = await send(`${url}?do=plan`, headers, CANCEL)

@@ -51,7 +51,7 @@ describe.each(storeKinds)('attempts on %s', (kind) => {
     await until(() => attempts.length === 1)
     await worker.stop({ drainTimeoutMs: 0 })
     await worker.start()
-    await until(async () => (await createAdmin(hf).saga('a'))?.waitsFor === 'step')
+    await until(async () => (await createAdmin(hf).saga('a'))?.state === 'running')
     // A second job gives the first one time to begin an attempt.
     const probe = await job.start(hf, undefined)
     await until(() => attempts.length >= 2)
@@ -98,7 +98,7 @@ describe.each(storeKinds)('attempts on %s', (kind) => {
     await until(() => attempts.length === 1)
     await worker.stop({ drainTimeoutMs: 0 })
     await worker.start()
-    await until(async () => (await createAdmin(hf).saga('a'))?.waitsFor === 'step')
+    await until(async () => (await createAdmin(hf).saga('a'))?.state === 'running')
     await order.start(hf, undefined)
     await until(() => attempts.length >= 2)
     expect(attempts).toHaveLength(2)

@@ -39,7 +39,7 @@ describe.each(storeKinds)('a start on %s', (kind) => {
     async (form) => {
       const { hf, job, worker, sent } = await scene()
       const first = await job.start(hf, 'old', { id: 'a', delayMs: HOUR })
-      expect(await first.state()).toBe('waiting')
+      expect(await first.state()).toBe('scheduled')
       const move = async (tx?: Parameters<Parameters<typeof hf.transaction>[0]>[0]) => [
         await first.cancel(tx && { tx }),
         (await job.start(tx ?? hf, 'new', { id: 'a', delayMs: 3 * HOUR })).isNew,
@@ -135,15 +135,15 @@ describe.each(storeKinds)('a start on %s', (kind) => {
     expect(sent).toEqual(['good'])
   })
 
-  it('is waiting for the commands too, which say how to run it after a cancellation', async () => {
+  it('is scheduled for the commands too, which say how to run it after a cancellation', async () => {
     const { url, hf, job } = await scene()
     const handle = await job.start(hf, 1, { id: 'a', delayMs: HOUR })
     const printed = async (...args: string[]) => {
       const { out, err } = await holdfast(['sagas', ...args, '--store', url])
       return (out + err).replace(/\s+/g, ' ')
     }
-    expect(await printed('list')).toContain('a remind waiting')
-    expect(await printed('show', 'a')).toContain('state waiting')
+    expect(await printed('list')).toContain('a remind scheduled')
+    expect(await printed('show', 'a')).toContain('state scheduled')
     await handle.cancel()
     expect(await printed('retry', 'a')).toContain('is cancelled, and has made no call; start it again')
   })
@@ -342,5 +342,5 @@ it('takes an instant from SQL', async () => {
     cause: { message: 'pass either delay_ms or due_at' },
   })
   await hf.worker([job]).drain()
-  expect([sent, await job.get('future').state()]).toEqual([['past'], 'waiting'])
+  expect([sent, await job.get('future').state()]).toEqual([['past'], 'scheduled'])
 })

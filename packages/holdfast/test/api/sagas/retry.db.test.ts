@@ -33,7 +33,7 @@ describe.each(inThisRun(storeKinds))('a retry on %s', (kind) => {
       const worker = shop.hf.worker([job, ...others])
       const handle = await job.start(shop.hf, undefined, { id: 'j' })
       await worker.drain()
-      if ((await handle.state()) === 'running') await advance(worker, 3_600_001)
+      if ((await handle.state()) === 'waiting') await advance(worker, 3_600_001)
       expect(await handle.state()).toBe('failed')
       isDown = false
       async function retry(choice?: { from?: string; acceptRepeats?: string[] }): Promise<string[]> {

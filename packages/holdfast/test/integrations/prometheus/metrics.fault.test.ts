@@ -90,7 +90,7 @@ describe.each(storeKinds)('metrics on %s', (kind) => {
     await using db = await freshStore(kind)
     using metrics = createMetrics(hfOn(db.store), { ...FRESH, maxRows: 2 })
     for (const id of 'abcd') await saga('s', async () => {}).start(db.store, undefined, { id })
-    await db.store.execute("update holdfast_saga set state = 'stuck' where id = 'd'")
+    await db.store.execute("update holdfast_saga set phase = 'stuck' where id = 'd'")
     await db.store.execute('drop table holdfast_outbox')
     expect(parse(await metrics())).toMatchObject({
       store_up: 0,

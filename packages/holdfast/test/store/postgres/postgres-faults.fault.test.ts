@@ -487,6 +487,8 @@ describe('BEGIN with the first statement', () => {
         alone: false,
         urgent: false,
         application: false,
+        isSupervised: false,
+        idleLimitMs: 5_000,
         timeoutMs: 30_000,
         deadline,
       },

@@ -1,8 +1,10 @@
 /** Erases sagas, and the copies of their data: in children, parents, barriers, messages and the audit log. */
+
 import { ERASED_RESULT } from '../../../primitives/idempotency/record-key.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Transaction } from '../../../store/store.ts'
 import { COMPENSATED_MARK } from '../../../workflows/participant/result-encoding.ts'
+import { currentState } from '../../../workflows/saga/journal/current-state.ts'
 import { REFUSED_START_PREFIX } from '../../../workflows/saga/journal/refused-start.ts'
 import { ERASED_REASON, parseIdentity } from '../../../workflows/saga/journal/rows.ts'
 import { endOfChild } from '../../../workflows/saga/journal/signals.ts'
@@ -131,9 +133,7 @@ async function findFamily(
   const family = new Map<string, Found>()
   let found = [
     ...(id === undefined ? [] : await readSagas(tx, sql`${id} in (id, parent_id)`)),
-    ...(key === undefined
-      ? []
-      : await readSagas(tx, sql`${key} in (saga_key, debounce_key, unique_key, former_key)`)),
+    ...(key === undefined ? [] : await readSagas(tx, sql`${key} in (saga_key, dedup_key)`)),
   ]
   while (found.length > 0) {
     for (const saga of found) family.set(saga.id, saga)
@@ -173,7 +173,8 @@ export async function eraseSagas(tx: Transaction, items: readonly Item[]): Promi
   const audits = among(tx, 'id', await auditsOf(tx, ids))
   const statements = [
     sql`update ${table('saga')} set is_erased = 1 where ${withAncestors(ids)} and ended_at_ms is not null`,
-    sql`update ${table('saga')} set input = null, output = null, context = null, reason = ${ERASED_REASON} where ${among(tx, 'id', ids)} and ${isOwn}`,
+    sql`update ${table('saga')} set input = null, output = null, context = null, reason = ${ERASED_REASON}, cause = null
+      where ${among(tx, 'id', ids)} and ${isOwn}`,
     sql`update ${table('saga_call')} set result = null, error = null, failure = null where ${isOwn}`,
     sql`update ${table('saga_signal')} set payload = null, refusal = null where ${isOwn}`,
     ...sagas.flatMap(({ id, incarnation, parent_incarnation: parent }) =>
@@ -197,7 +198,7 @@ export async function eraseSagas(tx: Transaction, items: readonly Item[]): Promi
 
 function readSagas(tx: Transaction, where: Sql): Promise<Found[]> {
   return tx.query<Found>(
-    sql`select id, incarnation, parent_id, parent_incarnation, case when ended_at_ms is null then 'is ' || state
+    sql`select id, incarnation, parent_id, parent_incarnation, case when ended_at_ms is null then 'is ' || ${currentState(tx.store)}
         when ${hasAncestor(tx.store, sql`s`, sql`ended_at_ms is null`)} then 'belongs to an unfinished saga' end as obstacle
       from ${tx.store.table('saga')} as s where ${where}`,
   )

@@ -3,10 +3,11 @@ import { checkArguments } from '../../../core/validation/arguments.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import { type SagaHandle, sagaHandle } from '../../../workflows/saga/handle.ts'
+import { currentState } from '../../../workflows/saga/journal/current-state.ts'
 import { isReply } from '../../../workflows/saga/message-step.ts'
 import type { SagaSummary } from '../model.ts'
 
-export type FoundSaga = Pick<SagaSummary, 'id' | 'name' | 'state'> & { readonly status: string }
+export type FoundSaga = Pick<SagaSummary, 'id' | 'name' | 'state'>
 
 /**
  * Returns the sagas in the order of `ids`. Does not read their journals, so it is cheap enough for polling.
@@ -18,7 +19,7 @@ export async function findSagas(
   names?: readonly string[],
 ): Promise<FoundSaga[]> {
   const rows = await store.read<FoundSaga>(
-    sql`select id, name, state, status from ${store.table('saga')} where ${store.dialect.isOneOf(sql`id`, 'text', ids)}`,
+    sql`select id, name, ${currentState(store)} as state from ${store.table('saga')} as s where ${store.dialect.isOneOf(sql`id`, 'text', ids)}`,
   )
   const found = new Map(rows.map((saga) => [saga.id, saga]))
   return ids.map((sagaId) => {

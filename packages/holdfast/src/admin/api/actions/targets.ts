@@ -10,6 +10,12 @@ import type { BegunTransaction } from '../../../store/store.ts'
 import { actOnSaga, type OperatorRequest } from '../../../workflows/saga/admin/operator-actions.ts'
 import { reopenRun } from '../../../workflows/saga/journal/schedule-rows.ts'
 import { cancelIfPossible } from '../../../workflows/saga/journal/signals.ts'
+import {
+  ENDED_STATES,
+  FORWARD_STATES,
+  hasEnded,
+  SAGA_STATES,
+} from '../../../workflows/saga/journal/states.ts'
 import { hasAncestor, removeWithChildren } from '../../../workflows/saga/runner/retention.ts'
 import type {
   ActionRequest,
@@ -18,7 +24,7 @@ import type {
   LockFilter,
   SagaAction,
   SagaSelection,
-  SagaStateName,
+  SagaState,
 } from '../model.ts'
 import { allOf, type BoundedReader, type Context } from '../paging/reader.ts'
 import { applySearch, type PageRequest, type PositionedRow, readRows, type Scan } from '../paging/scan.ts'
@@ -123,18 +129,17 @@ function deadLetters(context: Context, verb: 'retry' | 'purge', filter: DeadLett
   }
 }
 
-const UNFINISHED = ['running', 'compensating', 'stuck'] as const
-const ENDED = ['completed', 'failed', 'cancelled'] as const
+const UNFINISHED = SAGA_STATES.filter((state) => !hasEnded(state))
 
 /** The states in which each action can apply. operator-actions.ts has the exact rules. */
-export const SAGA_STATES: Readonly<Record<SagaAction, readonly SagaStateName[]>> = {
-  'sagas.retry': [...UNFINISHED, ...ENDED],
-  'sagas.skip': [...UNFINISHED, ...ENDED],
+export const STATES_OF_ACTION: Readonly<Record<SagaAction, readonly SagaState[]>> = {
+  'sagas.retry': SAGA_STATES,
+  'sagas.skip': SAGA_STATES,
   'sagas.compensate': ['stuck'],
-  'sagas.cancel': ['running'],
+  'sagas.cancel': FORWARD_STATES,
   'sagas.signal': UNFINISHED,
   'sagas.abandon': UNFINISHED,
-  'sagas.purge': ENDED,
+  'sagas.purge': ENDED_STATES,
 }
 
 type SagaRequest = Extract<ActionRequest, { action: SagaAction }>
@@ -154,7 +159,7 @@ function sagas(context: Context, request: SagaRequest): Targets {
   // A saga might resume after the action is planned, and fail on another call. The action must skip such a saga.
   // The end of a stuck saga's `reason` identifies its call.
   const failingOn = decided
-    ? sql`case when state = 'stuck' then substr(reason, ${store.dialect.greatest}(1, length(reason) - 300))
+    ? sql`case when phase = 'stuck' then substr(reason, ${store.dialect.greatest}(1, length(reason) - 300))
         when ended_at_ms is null then (select min(c.position || '/' || c.stage) from ${store.table('saga_call')} as c
           where c.incarnation = s.incarnation and c.attempts > 0) end`
     : sql`null`
@@ -209,13 +214,18 @@ function isDecidedByJournal(request: SagaRequest): request is SagaRequest & Oper
  * A retry or a skip can apply in any state, but "retry all" must not reach every saga. So a filter selects only
  * those that gave up, unless it asks for others.
  */
-function eligible(request: SagaRequest, { ids, waitsFor }: SagaSelection) {
-  const states = SAGA_STATES[request.action]
-  if (ids !== undefined || waitsFor === 'retry' || ('from' in request && request.from !== undefined))
+function eligible(request: SagaRequest, { ids, state, waitsFor }: SagaSelection) {
+  const states = STATES_OF_ACTION[request.action]
+  if (
+    ids !== undefined ||
+    state === 'retrying' ||
+    waitsFor === 'retry' ||
+    ('from' in request && request.from !== undefined)
+  )
     return { states }
   if (request.action === 'sagas.skip') return { states: ['stuck'] as const }
   if (request.action !== 'sagas.retry') return { states }
-  return { states: ['stuck', 'failed'] as const, condition: sql`(state = 'stuck' or cause is not null)` }
+  return { states: ['stuck', 'failed'] as const, condition: sql`(phase = 'stuck' or cause is not null)` }
 }
 
 async function applyToSaga(tx: BegunTransaction, request: SagaRequest, id: string): Promise<void> {

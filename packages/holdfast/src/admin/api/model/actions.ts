@@ -72,7 +72,7 @@ export type ActionRequest =
   | { readonly action: 'sessions.end' | 'fences.reset' | 'two-phase.forget'; readonly filter: Ids }
   /**
    * Resumes a stuck saga, runs a failed one again, or ends the delay of a call that is being retried. The saga keeps
-   * its id and its signals. Without `ids`, `from` or `waitsFor: 'retry'`, the filter selects only sagas that gave up.
+   * its id and its signals. Without `ids`, `from`, `state: 'retrying'` or `waitsFor: 'retry'`, the filter selects only sagas that gave up.
    */
   | ({
       readonly action: 'sagas.retry'

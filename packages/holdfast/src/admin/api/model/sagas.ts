@@ -1,30 +1,9 @@
+import type { SagaState, SagaWait } from '../../../workflows/saga/journal/states.ts'
 import type { Content, ErrorView } from './content.ts'
 import type { DeadLetterSummary } from './dead-letters.ts'
 import type { Count } from './lists.ts'
 
-export type SagaStateName = 'running' | 'compensating' | 'stuck' | 'completed' | 'failed' | 'cancelled'
-
-/**
- * The event for which an unfinished saga waits. The less obvious values are:
- * - `operator`: the saga is stuck.
- * - `retry`: a call has failed and will be retried.
- * - `reply`: the saga has sent a message and waits for the reply.
- * - `queue`: a concurrency or rate limit delays the saga.
- * - `runner`: the saga is due, but no runner has loaded it.
- * - `step`: a runner is executing the saga.
- * - `code`: the journal does not match the code, so the saga waits for a worker with another version.
- */
-export type SagaWait =
-  | 'operator'
-  | 'retry'
-  | 'timer'
-  | 'signal'
-  | 'reply'
-  | 'child'
-  | 'queue'
-  | 'runner'
-  | 'step'
-  | 'code'
+export type { SagaState, SagaWait }
 
 export type SagaAction =
   `sagas.${'retry' | 'skip' | 'compensate' | 'cancel' | 'signal' | 'abandon' | 'purge'}`
@@ -35,12 +14,11 @@ export interface SagaSelection {
   /** The name of the definition. Default: any. */
   readonly name?: string
   /**
-   * The result of the definition's `key`. Without that option, its `uniqueKey` or `debounce.key`. Default:
-   * any.
+   * The result of the definition's `key`, `uniqueKey` or `debounce.key`. Default: any.
    */
   readonly key?: string
-  /** The stored state. Default: any. */
-  readonly state?: SagaStateName
+  /** The current state. Default: any. */
+  readonly state?: SagaState
   /** The event for which the saga waits. Default: any. */
   readonly waitsFor?: SagaWait
   /** A value of `FailureGroup.cause`. Default: any. */
@@ -56,9 +34,7 @@ export interface SagaSelection {
 
 export interface SagaGroup {
   readonly name: string
-  readonly state: SagaStateName
-  /** The event that these sagas wait for, or null if they have ended. */
-  readonly waitsFor: SagaWait | null
+  readonly state: SagaState
   readonly count: Count
   readonly oldestAgeMs: number
 }
@@ -68,10 +44,12 @@ export interface SagaSummary {
   readonly name: string
   /** True if it was defined with `hf.job`. */
   readonly isJob: boolean
-  /** See `SagaSelection.key`. */
+  /** The result of `key`. Without that option, the unique key or the debounce key. */
   readonly key: string | null
-  readonly state: SagaStateName
+  readonly state: SagaState
   readonly waitsFor: SagaWait | null
+  /** How many times in a row its worker has crashed while running it. From 2, it is a suspect, and runs with fewer others. */
+  readonly crashes: number
   /** One sentence that explains the state of the saga. */
   readonly why: string
   readonly startedAtMs: number

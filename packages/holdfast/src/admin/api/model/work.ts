@@ -1,4 +1,5 @@
 import type { Count } from './lists.ts'
+import type { SagaState } from './sagas.ts'
 
 /**
  * Work that gave up with the same innermost cause: dead letters of one topic, or stuck and failed sagas of one
@@ -65,7 +66,7 @@ export interface ScheduleView {
   readonly cron: string
   readonly timezone: string
   /** The saga of the latest run. Null before the first tick, and after that saga was deleted. */
-  readonly last: { readonly atMs: number; readonly sagaId: string; readonly state: string } | null
+  readonly last: { readonly atMs: number; readonly sagaId: string; readonly state: SagaState } | null
   /** The next tick. It lies in the past if it is overdue. */
   readonly nextAtMs: number | null
   /** For how long the next tick, or a run that an operator has requested, is overdue. Otherwise 0. */

@@ -96,6 +96,16 @@ export async function exactReader(store: Store): Promise<BoundedReader> {
   return { store, nowMs: Number(row?.now_ms), maxCount: 2 ** 31 - 2, redact: undefined, isExact: true }
 }
 
+const cappedReaders = new WeakMap<BoundedReader, BoundedReader>()
+
+/** Limits the counts of an exact reader too. Use it for sagas, of which millions can wait while nothing is wrong. */
+export function withCappedCounts(reader: BoundedReader): BoundedReader {
+  if (!reader.isExact) return reader
+  const limited = cappedReaders.get(reader) ?? { ...reader, isExact: false, maxCount: COUNT_MAX }
+  cappedReaders.set(reader, limited)
+  return limited
+}
+
 export function capped(found: number, max: number): Count {
   return { value: Math.min(found, max), isCapped: found > max }
 }

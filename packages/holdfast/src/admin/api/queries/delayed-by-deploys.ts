@@ -1,12 +1,15 @@
 /** Finds sagas and schedules that a deploy keeps waiting. None of them has given up. */
+
 import { plural } from '../../../core/text/plural.ts'
 import { printAge } from '../../../core/text/print-age.ts'
 import { readDrainedScopes } from '../../../primitives/lease/drained.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import { scopeOf } from '../../../workflows/saga/journal/rows.ts'
-import { IS_INTERRUPTED_OFTEN, IS_MISMATCHED } from '../../../workflows/saga/journal/tables.ts'
+import { isInFlight } from '../../../workflows/saga/journal/states.ts'
+import { inIndex } from '../../../workflows/saga/journal/tables.ts'
 import type { ScheduleView, Warning } from '../model.ts'
 import { type BoundedReader, COUNT_MAX } from '../paging/reader.ts'
+import { describeWaits } from './saga-summaries.ts'
 import { readWatchedSchedules } from './schedules.ts'
 
 type Delay = Warning & { readonly oldestAgeMs?: number }
@@ -26,16 +29,16 @@ export async function findDelayedByDeploys(reader: BoundedReader): Promise<Delay
 }
 
 async function findMismatched({ store, nowMs }: BoundedReader): Promise<Delay[]> {
-  const rows = await store.read<Record<'name' | 'reason' | 'n' | 'since_ms', string>>(
-    sql`select name, min(reason) as reason, count(*) as n, min(mismatched_at_ms) as since_ms
-      from (select name, reason, mismatched_at_ms from ${store.table('saga')} where ${IS_MISMATCHED} limit ${COUNT_MAX}) as s
+  const rows = await store.read<Record<'name' | 'waits' | 'n' | 'since_ms', string>>(
+    sql`select name, min(waits) as waits, count(*) as n, min(mismatched_at_ms) as since_ms
+      from (select name, waits, mismatched_at_ms from ${store.table('saga')} where ${inIndex('mismatched')} and waits_for = 'code' limit ${COUNT_MAX}) as s
       group by name order by name`,
   )
-  return rows.map(({ name, reason, n, since_ms }) => ({
+  return rows.map(({ name, waits, n, since_ms }) => ({
     kind: 'mismatch',
     level: 'warning',
     subject: `saga "${name}"`,
-    found: `${plural(Number(n), 'saga')} of "${name}" ${Number(n) === 1 ? 'waits' : 'wait'} for ${reason}`,
+    found: `${plural(Number(n), 'saga')} of "${name}" ${Number(n) === 1 ? 'waits' : 'wait'} for ${describeWaits(waits)}`,
     advice: 'finish the deploy or roll it back, and the work continues by itself',
     oldestAgeMs: Math.max(0, nowMs - Number(since_ms)),
   }))
@@ -44,7 +47,8 @@ async function findMismatched({ store, nowMs }: BoundedReader): Promise<Delay[]>
 async function findInterrupted({ store }: BoundedReader): Promise<Delay[]> {
   const rows = await store.read<Record<'name' | 'id' | 'times', string> & { step: string | null }>(
     sql`select name, step, min(id) as id, max(interruptions) as times
-      from (select id, name, interrupted_step as step, interruptions from ${store.table('saga')} where ${IS_INTERRUPTED_OFTEN} limit ${COUNT_MAX}) as s
+      from (select id, name, interrupted_step as step, interruptions from ${store.table('saga')}
+        where ${inIndex('interrupted')} limit ${COUNT_MAX}) as s
       group by name, step order by times desc, name limit 10`,
   )
   return rows.map(({ name, step, id, times }) => {
@@ -63,7 +67,7 @@ function describeOverdue(
   { name, kind, isDeclared, lagMs, isPaused, last }: ScheduleView,
   drained: readonly string[],
 ): Delay {
-  const isOpen = last?.state === 'running' || last?.state === 'compensating'
+  const isOpen = last !== null && isInFlight(last.state)
   const awaitsDrain =
     !isOpen && !isPaused && drained.includes(isDeclared ? `schedule/${name}` : scopeOf(kind))
   const idle = awaitsDrain ? 'wait for the next drain' : 'start a worker that has it in its list'

@@ -1,4 +1,5 @@
 import { isHoldfastError } from '../../../core/errors/errors.ts'
+import { ENDED_STATES, isInFlight, SAGA_STATES } from '../../../workflows/saga/journal/states.ts'
 import type { FoundItems, Page, WaitingMessage } from '../model.ts'
 import { type BoundedReader, type Context, exactReader } from '../paging/reader.ts'
 import { listDeadLetters } from './dead-letters.ts'
@@ -35,8 +36,8 @@ export async function find(context: Context, search: string): Promise<FoundItems
   const sagas = await collect('sagas', async (reader) => [
     await readSagaPage(reader, { ids: [search] }, PAGE),
     await readSagaPage(few(reader), { search }, PAGE, ['stuck']),
-    await readSagaPage(few(reader), { search }, PAGE, ['running', 'compensating']),
-    await readSagaPage(few(reader), { search }, PAGE, ['completed', 'failed', 'cancelled']),
+    await readSagaPage(few(reader), { search }, PAGE, SAGA_STATES.filter(isInFlight)),
+    await readSagaPage(few(reader), { search }, PAGE, ENDED_STATES),
   ])
   const deadLetters = await collect('dead letters', async (reader) => [
     await listDeadLetters(reader, { ids: [search] }, PAGE),

@@ -14,18 +14,19 @@
 import { consumerScope } from '../../../messaging/dead-letters/source.ts'
 import { readGroupStats } from '../../../messaging/queue/stats.ts'
 import { leaseEnd } from '../../../primitives/lease/heartbeat.ts'
+import { unindexed } from '../../../store/sql/planner.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import { leaseOf } from '../../../workflows/saga/journal/holders.ts'
 import { STAGE } from '../../../workflows/saga/journal/rows.ts'
-import { IS_INTERRUPTED_OFTEN } from '../../../workflows/saga/journal/tables.ts'
-import type { Lag } from '../model.ts'
+import { IS_IN_FLIGHT, inIndex } from '../../../workflows/saga/journal/tables.ts'
+import type { Lag, SagaState } from '../model.ts'
 import { toReason } from '../paging/content.ts'
 import { countGroups, findKeys, keyRows, mergeGroups } from '../paging/groups.ts'
-import type { BoundedReader } from '../paging/reader.ts'
+import { type BoundedReader, COUNT_MAX, withCappedCounts } from '../paging/reader.ts'
 import { BLOCKED, DELAYED, PARKED, READY } from './delivery.ts'
 import { START_REQUESTS } from './missing-code.ts'
+import { UNFINISHED } from './saga-counts.ts'
 import { summarizeSagas } from './saga-summaries.ts'
-import { UNFINISHED } from './sagas.ts'
 import { readWatchedSchedules } from './schedules.ts'
 import { readTwoPhase } from './two-phase.ts'
 import { REQUESTED, readTopics } from './unattended.ts'
@@ -173,19 +174,18 @@ function groupOf(source: string): string {
   return source.slice('inbox/'.length)
 }
 
-/** Without an index on the time, a bounded read checks this many of the oldest sagas of each kind and status. */
+/** Without an index on the time, a bounded read checks this many of the oldest sagas of each kind and state. */
 const SAGAS_CHECKED = 200
 
 /** Returns, for each kind of saga, the saga that has waited longest and the saga that has failed longest. */
 async function ofSagas(reader: BoundedReader): Promise<Lag[]> {
-  const { store, nowMs, isExact, maxCount } = reader
+  const { store, nowMs, isExact } = reader
   const { table, dialect } = store
-  const keys = (await countGroups(reader, UNFINISHED)).groups.map(({ key }) => key)
-  const waitingFor = (...waits: string[]) =>
-    keys.filter(({ status }) => waits.some((wait) => status.endsWith(`/${wait}`)))
+  const keys = (await countGroups(withCappedCounts(reader), UNFINISHED)).groups.map(({ key }) => key)
+  const inState = (...states: SagaState[]) => keys.filter(({ state }) => states.includes(state as SagaState))
   const kinds = [...new Map(keys.map((key) => [key.name, key])).values()]
-  const limit = isExact ? maxCount : SAGAS_CHECKED
-  const oldest = sql`s.status = g.status and s.name = g.name order by s.started_at_ms limit ${limit}`
+  const limit = isExact ? COUNT_MAX : SAGAS_CHECKED
+  const oldest = sql`s.state = g.state and s.name = g.name order by s.started_at_ms limit ${limit}`
   const calls = sql`${table('saga_call')} as c where c.incarnation = s.incarnation`
   const failure = dialect.name === 'postgres' ? sql`cast(c.failure as json)` : sql`c.failure`
 
@@ -195,33 +195,39 @@ async function ofSagas(reader: BoundedReader): Promise<Lag[]> {
       reader,
       kinds,
       sql`s.due_at_ms`,
-      sql`s.name = g.name and s.urgency >= 0 and s.poll_at_ms between 1 and ${nowMs} order by s.poll_at_ms limit 1`,
-      sql`s.name = g.name and s.urgency >= 0 and s.poll_at_ms = 0 limit ${limit}`,
+      sql`s.name = g.name and ${inIndex('poll')} and s.poll_at_ms between 1 and ${nowMs} order by s.poll_at_ms limit 1`,
+      sql`s.name = g.name and ${inIndex('poll')} and s.poll_at_ms = 0 limit ${limit}`,
     )),
     // A signal wakes its saga only when a runner reads it.
     ...(await findEarliest(
       reader,
       kinds,
-      sql`(select min(e.sent_at_ms) from ${table('saga_signal')} as e where e.incarnation = s.incarnation and e.unread_in || '' = s.name)`,
+      sql`(select min(e.sent_at_ms) from ${table('saga_signal')} as e where e.incarnation = s.incarnation and ${unindexed(sql`e.unread_in = s.name`)})`,
       sql`s.id in (select saga_id from ${table('saga_signal')} where unread_in = g.name order by number limit ${limit})
-        and s.begun = 1 and s.state in ('running', 'compensating')`,
+        and s.begun = 1 and ${IS_IN_FLIGHT}`,
     )),
-    ...(await findEarliest(reader, waitingFor('code'), sql`s.mismatched_at_ms`, oldest)),
+    ...(await findEarliest(
+      reader,
+      kinds,
+      sql`s.mismatched_at_ms`,
+      sql`s.name = g.name and ${inIndex('mismatched')} and waits_for = 'code' limit ${limit}`,
+    )),
     // A held saga is ready since its runner's lease ended. If the lease is gone, its last call is the best guess.
     ...(await findEarliest(
       reader,
-      waitingFor('step'),
+      kinds,
       sql`coalesce((select nullif(${leaseEnd(store)}, 0) from ${leaseOf(store, sql`s.holder`)} and l.epoch = s.held_epoch),
-        ${dialect.greatest}(coalesce(s.due_at_ms, s.started_at_ms), coalesce((select max(c.began_at_ms) from ${calls}), 0)))`,
-      oldest,
+        ${dialect.greatest}(coalesce(s.claimed_at_ms, s.started_at_ms), coalesce((select max(c.began_at_ms) from ${calls}), 0)))`,
+      sql`s.state = 'running' and s.name = g.name order by s.started_at_ms limit ${limit}`,
+      sql`s.name = g.name and ${inIndex('held')} and ended_at_ms is null limit ${limit}`,
     )),
   ]
   const failing = await findEarliest(
     reader,
-    waitingFor('retry', 'step', 'runner', 'queue'),
-    sql`(select min(case when c.attempts > 0 and c.failure is not null then cast(${failure} ->> 'sinceMs' as bigint)
-        when c.stage = ${STAGE.begun} and c.step = s.interrupted_step and ${IS_INTERRUPTED_OFTEN} then c.began_at_ms end)
-      from ${calls})`,
+    inState('retrying', 'running', 'queued', 'compensating'),
+    sql`case when s.epoch > 0 then (select min(case when c.attempts > 0 and c.failure is not null then cast(${failure} ->> 'sinceMs' as bigint)
+        when c.stage = ${STAGE.begun} and c.step = s.interrupted_step and ${inIndex('interrupted')} then c.began_at_ms end)
+      from ${calls}) end`,
     oldest,
   )
   const longest = (sagas: WaitingSaga[]) =>
@@ -250,7 +256,7 @@ interface WaitingSaga {
 /** For each key `g` and each range, returns the saga `s` with the earliest `since`, if that time has passed. */
 async function findEarliest(
   reader: BoundedReader,
-  keys: readonly Readonly<Record<'status' | 'name', string>>[],
+  keys: readonly Readonly<Record<'state' | 'name', string>>[],
   since: Sql,
   ...ranges: readonly Sql[]
 ): Promise<WaitingSaga[]> {
@@ -261,7 +267,7 @@ async function findEarliest(
     (range) => sql`select g.name, (
         select since_ms || ' ' || id from (select s.id, ${since} as since_ms from ${store.table('saga')} as s where ${range}) as checked
         where since_ms < ${nowMs} order by since_ms limit 1
-      ) as found from ${keyRows(reader, ['status', 'name'], keys)}`,
+      ) as found from ${keyRows(reader, ['state', 'name'], keys)}`,
   )
   const rows = await store.read<{ name: string; found: string | null }>(sql.join(selects, ' union all '))
   return rows.flatMap(({ name, found }) =>

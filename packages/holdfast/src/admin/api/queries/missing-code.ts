@@ -22,7 +22,7 @@ export async function findEventsWithoutHandler({ store, nowMs }: BoundedReader):
   return rows.map((row) => toWait(row, 'event', `"${row.name}"`, nowMs))
 }
 
-/** A saga that waits for a retry is in memory at first, so it can have either status. */
+/** A saga that waits for a retry is in memory at first, so it can also be stored as running. */
 export async function findStepsWithoutHandler({ store, nowMs }: BoundedReader): Promise<Wait[]> {
   const firstCall = sql`from ${store.table('saga_call')}
     where incarnation = s.incarnation and attempts > 0 and failure like ${LACKS_HANDLER} order by position limit 1`
@@ -30,7 +30,7 @@ export async function findStepsWithoutHandler({ store, nowMs }: BoundedReader): 
     sql`select name, min(error) as error, count(*) as n, min(since_ms) as since_ms
       from (select name, (select failure ${firstCall}) as error, (select began_at_ms ${firstCall}) as since_ms
         from ${store.table('saga')} as s
-        where status in ('running/retry', 'running/step', 'compensating/retry', 'compensating/step')
+        where state in ('retrying', 'running', 'compensating')
         limit ${COUNT_MAX}) as waiting
       where error is not null group by name order by name`,
   )

@@ -10,17 +10,18 @@ import {
   isPastNoReturn,
   readReceived,
 } from '../../../workflows/saga/journal/signals.ts'
+import { isForward } from '../../../workflows/saga/journal/states.ts'
 import type { ContentOrigin, SagaAction, SagaDetailsView, SagaSummary, TimelineEntry } from '../model.ts'
 import { CONTENT_BYTES_MAX, limited, toContent, toErrorView, toReason } from '../paging/content.ts'
 import { type BoundedReader, numberOrNull } from '../paging/reader.ts'
 import { type AwaitedReply, findSagaDeadLetters } from './saga-dead-letters.ts'
-import { summarizeSagas } from './saga-summaries.ts'
+import { summarizeSagas, waitsOf } from './saga-summaries.ts'
 
 const CALLS_MAX = 500
 const SIGNALS_MAX = 100
 const RESULT_BYTES_MAX = 16_384
 
-interface DetailsRow extends Record<'input' | 'output' | 'reason', string | null> {
+interface DetailsRow extends Record<'input' | 'output' | 'reason' | 'waits', string | null> {
   readonly incarnation: string
   readonly retry_id: unknown
   readonly is_erased: unknown
@@ -50,17 +51,16 @@ export async function readSagaDetails(reader: BoundedReader, id: string): Promis
     { store: reader.store, query: reader.store.query },
     Number(row.incarnation),
   )
-  const waits = summary.state === 'running' ? (row.reason ?? '') : ''
-  const awaitedSignals = [...waits.matchAll(/signal "(.*?)"(?:, |$)/g)].map(([, name = '']) => name)
+  const awaitedSignals = waitsOf(row.waits).flatMap((wait) => (wait.for === 'signal' ? wait.name : []))
   const retried =
     summary.endedAtMs === null && summary.state !== 'stuck'
       ? calls.find(({ failure }) => failure !== null)
       : undefined
-  const error = retried?.failure ?? (row.reason?.startsWith('{') ? row.reason : undefined)
+  const error = retried?.failure ?? row.reason
   // Only these sagas have actions that depend on their whole journal.
   const needsJournal = summary.cause !== null || summary.state === 'stuck' || retried !== undefined
   const [tree] = needsJournal ? await readTrees({ store: reader.store, query: reader.store.read }, [id]) : []
-  const awaitedReplies: AwaitedReply[] = (summary.state === 'running' ? calls : [])
+  const awaitedReplies: AwaitedReply[] = (isForward(summary.state) ? calls : [])
     .filter(({ kind, stage }) => kind === 'message' && Number(stage) === STAGE.begun)
     .map(({ step, caller, result }) => ({
       step,
@@ -130,15 +130,15 @@ function actionsOf(
   const isRetrying = tree !== undefined && state !== 'stuck' && failingCalls(tree).length > 0
   const mayGoBack =
     endedAtMs === null
-      ? state === 'running' && waitsFor === 'code'
+      ? isForward(state) && waitsFor === 'code'
       : parentId === null && Number(row.is_erased) === 0
   const applies: Record<SagaAction, boolean> = {
     'sagas.retry': isOpen('sagas.retry') || isRetrying || mayGoBack,
     'sagas.skip': isOpen('sagas.skip') || isRetrying,
     'sagas.compensate': isOpen('sagas.compensate'),
     // While the saga waits for a reply, offer this action only if a parallel branch waits for a signal.
-    'sagas.signal': state === 'running' && !isJob && (waitsFor !== 'reply' || awaitedSignals.length > 0),
-    'sagas.cancel': state === 'running' && !cancelRequested && Number(row.is_past_no_return) === 0,
+    'sagas.signal': isForward(state) && !isJob && (waitsFor !== 'reply' || awaitedSignals.length > 0),
+    'sagas.cancel': isForward(state) && !cancelRequested && Number(row.is_past_no_return) === 0,
     'sagas.abandon': endedAtMs === null,
     'sagas.purge': endedAtMs !== null,
   }
@@ -165,7 +165,7 @@ function readDetailsRows(reader: BoundedReader, id: string): Promise<DetailsRow[
   const { store } = reader
   const maxBytes = limitOf(reader, CONTENT_BYTES_MAX)
   return store.read(
-    sql`select incarnation, retry_id, is_erased, reason, ${limited('input', maxBytes)}, ${limited('output', maxBytes)},
+    sql`select incarnation, retry_id, is_erased, reason, waits, ${limited('input', maxBytes)}, ${limited('output', maxBytes)},
       case when ${isPastNoReturn(store, sql`s`)} then 1 else 0 end as is_past_no_return from ${store.table('saga')} as s where id = ${id}`,
   )
 }

@@ -1,74 +1,23 @@
-/**
- * Counts and lists sagas. The queries use the indexed, generated column `status`. For an unfinished saga it
- * contains the state and the `SagaWait`, as in `running/timer`. For an ended saga it contains only the state.
- */
+/** Lists sagas. The index `saga_state` has one range for each stored state and name. */
 
 import { type Sql, sql } from '../../../store/sql/sql.ts'
+import { currentState, currentWait, statesOf } from '../../../workflows/saga/journal/current-state.ts'
 import { scopeOf } from '../../../workflows/saga/journal/rows.ts'
-import type { Groups, Page, SagaGroup, SagaSelection, SagaStateName, SagaSummary, Warning } from '../model.ts'
+import { SAGA_STATES } from '../../../workflows/saga/journal/states.ts'
+import { IS_IN_FLIGHT, IS_TIMED, inIndex } from '../../../workflows/saga/journal/tables.ts'
+import type { Page, SagaSelection, SagaState, SagaSummary, Warning } from '../model.ts'
 import { headlineSql } from '../paging/content.ts'
-import { countGroups, findKeys, type Group, type Grouping, mergeGroups, totalOf } from '../paging/groups.ts'
-import { allOf, type BoundedReader, capped } from '../paging/reader.ts'
+import { countGroups, findKeys, mergeGroups } from '../paging/groups.ts'
+import { allOf, type BoundedReader, withCappedCounts } from '../paging/reader.ts'
 import { type PageRequest, RANGES_MAX, readPage, type Scan } from '../paging/scan.ts'
-import { failureOf, parseStatus, readSummaries, summarizeSagas } from './saga-summaries.ts'
+import { BY_STORED_STATE, UNFINISHED } from './saga-counts.ts'
+import { failureOf, readSummaries, summarizeSagas } from './saga-summaries.ts'
 import { withoutHolder } from './unattended.ts'
 
-type GroupColumn = 'status' | 'name'
-
-const ALL: Grouping<GroupColumn> = {
-  table: 'saga',
-  columns: ['status', 'name'],
-  order: 'started_at_ms',
-  partial: sql`status is not null`,
-  time: 'started_at_ms',
-}
-export const UNFINISHED: Grouping<GroupColumn> = { ...ALL, includes: (status) => status.includes('/') }
-
-export async function groupSagas(reader: BoundedReader, grouping = ALL): Promise<Groups<SagaGroup>> {
-  const { groups, hasMore } = await countGroups(reader, grouping)
-  const split: Group<GroupColumn>[] = []
-  for (const group of groups)
-    split.push(...(group.key.status.endsWith('/step') ? await splitInMemory(reader, group) : [group]))
-  return {
-    groups: mergeGroups(reader, split, ['name', 'status']).map(({ key, count, oldestAgeMs }) => ({
-      name: key.name,
-      ...parseStatus(key.status),
-      count,
-      oldestAgeMs,
-    })),
-    hasMore,
-    total: totalOf(reader, groups, hasMore),
-  }
-}
-
-/**
- * Counts how many in-memory sagas are running a step and how many are waiting for a retry. This requires the
- * journal, because a saga's own row does not show a short retry delay.
- */
-async function splitInMemory(
-  { store, nowMs, maxCount }: BoundedReader,
-  { key }: Group<GroupColumn>,
-): Promise<Group<GroupColumn>[]> {
-  const rows = await store.read<{ wait: string; n: unknown; at_ms: unknown }>(
-    sql`select wait, count(*) as n, min(started_at_ms) as at_ms from (
-        select started_at_ms, case when ${failureOf(store)} is null then 'step' else 'retry' end as wait from ${store.table('saga')} as s
-        where status = ${key.status} and name = ${key.name} order by started_at_ms limit ${maxCount + 1}
-      ) as held group by wait`,
-  )
-  const { isCapped } = capped(
-    rows.reduce((sum, { n }) => sum + Number(n), 0),
-    maxCount,
-  )
-  return rows.map(({ wait, n, at_ms }) => ({
-    key: { ...key, status: key.status.replace('step', wait) },
-    count: { value: Math.min(Number(n), maxCount), isCapped },
-    marked: 0,
-    oldestAgeMs: Math.max(0, nowMs - Number(at_ms)),
-  }))
-}
-
 export async function withoutRunner(reader: BoundedReader): Promise<Warning[]> {
-  const groups = mergeGroups(reader, (await countGroups(reader, UNFINISHED)).groups, ['name'])
+  const groups = mergeGroups(reader, (await countGroups(withCappedCounts(reader), UNFINISHED)).groups, [
+    'name',
+  ])
   return (await withoutHolder(reader, groups, ({ name }) => [scopeOf(name)])).map(({ key: { name } }) => ({
     kind: 'saga',
     level: 'warning',
@@ -82,7 +31,7 @@ export async function readSagaPage(
   reader: BoundedReader,
   filter: SagaSelection,
   request: PageRequest,
-  states?: readonly SagaStateName[],
+  states?: readonly SagaState[],
 ): Promise<Page<SagaSummary>> {
   const page = await readPage(reader, await scanSagas(reader, filter, states), sql`name`, request)
   return {
@@ -105,7 +54,7 @@ export function listSagas(
   return readSummaries(
     reader,
     sql`${allOf(isSelected(reader, filter), isOld)}
-      order by case when state = 'stuck' then 0 when ended_at_ms is null then 1 else 2 end, started_at_ms, id limit ${limit}`,
+      order by case when phase = 'stuck' then 0 when ended_at_ms is null then 1 else 2 end, started_at_ms, id limit ${limit}`,
   )
 }
 
@@ -113,30 +62,37 @@ export function listSagas(
 export function isSelected(
   { store }: Pick<BoundedReader, 'store'>,
   { ids, name, key, state, cause, waitsFor }: SagaSelection,
-  states?: readonly SagaStateName[],
+  states?: readonly SagaState[],
 ): Sql {
-  const status = sql`case when status like '%/step' and ${failureOf(store)} is not null then '/retry' else status end`
   return allOf(
     ids && store.dialect.isOneOf(sql`id`, 'text', ids),
     name !== undefined && sql`name = ${name}`,
-    key !== undefined && sql`saga_key = ${key}`,
-    state && sql`state = ${state}`,
+    key !== undefined && sql`(${sql.join(rangesOfKey(key), ' or ')})`,
+    state && sql`${currentState(store)} = ${state}`,
     cause !== undefined && sql`cause = ${cause}`,
-    waitsFor && sql`${status} like ${`%/${waitsFor}`}`,
-    states && store.dialect.isOneOf(sql`state`, 'text', states),
+    waitsFor && sql`${currentWait(store)} = ${waitsFor}`,
+    states && store.dialect.isOneOf(currentState(store), 'text', states),
   )
+}
+
+/** A saga can have a key and a unique or debounce key. The two index ranges do not overlap. */
+function rangesOfKey(key: string): Sql[] {
+  return [
+    sql`(saga_key = ${key} and ${inIndex('key')})`,
+    sql`(dedup_key = ${key} and ${inIndex('dedupKey')} and coalesce(saga_key, '') <> ${key})`,
+  ]
 }
 
 export async function scanSagas(
   reader: BoundedReader,
   filter: SagaSelection,
-  states?: readonly SagaStateName[],
+  states?: readonly SagaState[],
 ): Promise<Scan> {
-  const { olderThanMs, search, ids, key } = filter
+  const { olderThanMs, search, ids } = filter
   return {
     from: reader.store.table('saga'),
     time: 'started_at_ms',
-    ranges: ((ids ?? key) === undefined ? await findRanges(reader, filter, states) : undefined) ?? [
+    ranges: (ids === undefined ? await findRanges(reader, filter, states) : undefined) ?? [
       isSelected(reader, filter, states),
     ],
     untilMs: olderThanMs === undefined ? undefined : reader.nowMs - olderThanMs,
@@ -145,7 +101,7 @@ export async function scanSagas(
         ? undefined
         : {
             text: search,
-            plain: ['id', sql`case when reason not like '{%' then reason end`],
+            plain: ['id', 'waits'],
             error: shownError(reader),
             kind: 'input',
             name: 'name',
@@ -158,20 +114,21 @@ export async function scanSagas(
  * JSON would also match field names and frames.
  */
 function shownError(reader: BoundedReader): Sql {
-  return sql`case when reason like '{%' then ${headlineSql(reader, sql`reason`)}
-    when status like '%/retry' or status like '%/step' then ${headlineSql(reader, failureOf(reader.store))} end`
+  const failure = sql`case when ${IS_IN_FLIGHT} and begun = 1 then ${failureOf(reader.store)} end`
+  return sql`coalesce(${headlineSql(reader, failure)}, ${headlineSql(reader, sql`reason`)})`
 }
 
-/**
- * Returns the index ranges to scan for the filter, or undefined if there are too many. Each range covers one
- * saga name and one value of the column `status`, such as `running/timer`.
- */
+/** Returns the index ranges to scan for the filter, or undefined if there are too many. */
 async function findRanges(
   reader: BoundedReader,
   filter: SagaSelection,
-  states?: readonly SagaStateName[],
+  states: readonly SagaState[] | undefined,
 ): Promise<Sql[] | undefined> {
-  const { name, state, waitsFor, cause } = filter
+  const { name, key, state, waitsFor, cause } = filter
+  if (key !== undefined) {
+    const { key: _, ...others } = filter
+    return rangesOfKey(key).map((range) => allOf(range, isSelected(reader, others, states)))
+  }
   if (cause !== undefined) {
     const names = await findKeys(reader, {
       table: 'saga',
@@ -180,24 +137,43 @@ async function findRanges(
     })
     return names.keys.map((key) => allOf(sql`name = ${key.name}`, isSelected(reader, filter, states)))
   }
+  const wanted = (states ?? SAGA_STATES).filter((one) => one === (state ?? one))
+  const mayMatch = (stored: SagaState): boolean =>
+    statesOf(stored).some((one) => wanted.includes(one)) &&
+    (waitsFor === undefined || mayWait(stored, waitsFor))
   const { keys, hasMore } = await findKeys(reader, {
-    ...ALL,
-    includes(status) {
-      const found = parseStatus(status)
-      const mayWait =
-        waitsFor === undefined ||
-        found.waitsFor === waitsFor ||
-        (found.waitsFor === 'step' && waitsFor === 'retry')
-      return mayWait && found.state === (state ?? found.state) && (states?.includes(found.state) ?? true)
-    },
+    ...BY_STORED_STATE,
+    includes: (stored) => mayMatch(stored as SagaState),
   })
   const ranges = keys
-    .filter((key) => key.name === (name ?? key.name))
-    .map((key) =>
+    .filter((one) => one.name === (name ?? one.name))
+    .map((one) =>
       allOf(
-        sql`status = ${key.status} and name = ${key.name}`,
-        key.status.endsWith('/step') && waitsFor && isSelected(reader, { waitsFor }),
+        rangeOf(reader, one.state as SagaState, one.name, wanted),
+        waitsFor && isSelected(reader, { waitsFor }),
       ),
     )
   return hasMore || ranges.length > RANGES_MAX ? undefined : ranges
+}
+
+function mayWait(stored: SagaState, wait: SagaSelection['waitsFor']): boolean {
+  return (
+    stored === 'compensating' || (wait === 'retry' ? ['running', 'retrying'] : ['waiting']).includes(stored)
+  )
+}
+
+/** Selects those sagas with this stored state and name that are now in one of the `wanted` states. */
+function rangeOf(
+  { store, nowMs, maxCount }: BoundedReader,
+  stored: SagaState,
+  name: string,
+  wanted: readonly SagaState[],
+): Sql {
+  const range = sql`state = ${stored} and name = ${name}`
+  if (statesOf(stored).every((one) => wanted.includes(one))) return range
+  if (stored === 'running' || wanted.includes(stored))
+    return sql`${range} and ${store.dialect.isOneOf(currentState(store), 'text', wanted)}`
+  // The few delayed sagas that are due must not be searched among a million that are not.
+  return sql`id in (select id from ${store.table('saga')} where ${range} and ${IS_TIMED} and poll_at_ms <= ${nowMs}
+    order by poll_at_ms limit ${maxCount + 1})`
 }

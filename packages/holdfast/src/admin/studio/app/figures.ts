@@ -1,4 +1,4 @@
-import type { Count, FailureGroup, Now, SagaWait } from '../../api/model.ts'
+import type { Count, FailureGroup, Now } from '../../api/model.ts'
 import { sum } from './format.ts'
 
 export type Figures = ReturnType<typeof statsOf>
@@ -6,8 +6,6 @@ export type Figures = ReturnType<typeof statsOf>
 /** Computes the numbers for the overview. A number is null if its tables are missing or cannot be read. */
 export function statsOf({ lags, sagas, outboxes, queueGroups, parked, gaveUp, twoPhase, conflicts }: Now) {
   const exactly = (value: number): Count => ({ value, isCapped: false })
-  const waitingFor = (wait: SagaWait) =>
-    sagas && sum(sagas.groups.filter(({ waitsFor }) => waitsFor === wait).map(({ count }) => count))
   const thatGaveUp = (wanted: FailureGroup['kind']) => {
     const total = gaveUp && sum(gaveUp.groups.filter(({ kind }) => kind === wanted).map(({ count }) => count))
     return total && { value: total.value, isCapped: total.isCapped || (gaveUp.hasMore && total.value > 0) }
@@ -16,7 +14,8 @@ export function statsOf({ lags, sagas, outboxes, queueGroups, parked, gaveUp, tw
     lagMs: (outboxes ?? queueGroups ?? parked) && exactly(lags[0]?.lagMs ?? 0),
     deadLetters: thatGaveUp('dead-letters'),
     sagas: thatGaveUp('sagas'),
-    retrying: waitingFor('retry'),
+    retrying:
+      sagas && sum(sagas.groups.filter(({ state }) => state === 'retrying').map(({ count }) => count)),
     // A transaction can count as both `open` and `prepared`, so the sum could be too high. Show the larger
     // count as a lower bound.
     inDoubt: twoPhase && {

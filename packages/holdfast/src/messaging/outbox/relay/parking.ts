@@ -50,22 +50,18 @@ const TIMEOUT_MS = 10_000
 /**
  * Runs a transaction that moves messages between tables.
  *
- * The level is read committed, so that statements see the latest changes after waiting for a lock. The server
- * enforces the timeout too, so that a suspended process cannot keep its locks.
+ * The level is read committed, so that statements see the latest changes after waiting for a lock.
  */
 export function moveInTransaction<T>(
   store: Store,
   { signal }: PartitionName,
   work: (tx: Transaction) => Promise<T>,
 ): Promise<T> {
-  const { setIdleTimeout } = store.dialect
-  return store.transaction(
-    async (tx) => {
-      if (setIdleTimeout !== undefined) await tx.query(setIdleTimeout(TIMEOUT_MS))
-      return work(tx)
-    },
-    { isolation: 'read-committed', timeoutMs: TIMEOUT_MS, ...(signal && { signal }) },
-  )
+  return store.transaction(work, {
+    isolation: 'read-committed',
+    timeoutMs: TIMEOUT_MS,
+    ...(signal && { signal }),
+  })
 }
 
 /**

@@ -19,6 +19,7 @@ import { restart } from '../journal/restart.ts'
 import { effectsOf, planRetry, type RetryPlan } from '../journal/retry-plan.ts'
 import { ABANDONED, type CallRow, STAGE } from '../journal/rows.ts'
 import { announceAbandonment, announceEnd } from '../journal/signals.ts'
+import { NOT_PARKED } from '../journal/tables.ts'
 import { encodeSagaResult } from '../journal/value.ts'
 import { setWoken, wakeRunner } from '../journal/wake-runners.ts'
 
@@ -158,8 +159,8 @@ async function resume(tx: Transaction, saga: JournalTree): Promise<void> {
     sql`update ${table('saga_call')} set attempts = 0, failures = 0 where incarnation = ${incarnation} and attempts > 0`,
   )
   await tx.execute(
-    sql`update ${table('saga')} set reason = null, crashes = 0, state = case when exists (select 1 from ${table('saga_call')}
-      where incarnation = ${incarnation} and kind = 'compensate') then 'compensating' else 'running' end where id = ${id}`,
+    sql`update ${table('saga')} set reason = null, cause = null, crashes = 0, phase = case when exists (select 1 from ${table('saga_call')}
+      where incarnation = ${incarnation} and kind = 'compensate') then 'compensating' else 'forward' end where id = ${id}`,
   )
 }
 
@@ -296,8 +297,8 @@ async function abandon(tx: Transaction, saga: JournalTree): Promise<void> {
     byOperator(ABANDONED, 'an operator abandoned the saga without compensating it'),
   )
   await tx.execute(
-    sql`update ${table('saga')} set state = 'cancelled', reason = ${reason}, ended_at_ms = ${dialect.nowMs}, epoch = epoch + 1,
-      due_at_ms = null, mismatched_at_ms = null, interruptions = 0 where id = ${saga.id}`,
+    sql`update ${table('saga')} set phase = 'cancelled', reason = ${reason}, cause = null, ended_at_ms = ${dialect.nowMs}, epoch = epoch + 1,
+      ${NOT_PARKED} where id = ${saga.id}`,
   )
   await announceAbandonment(tx, saga.id)
   await announceEnd(tx, saga, { state: 'cancelled', output: null, reason })

@@ -135,13 +135,10 @@ async function awaitEnd(
 ): Promise<CallRow> {
   const { run } = branch
   if (run.env.dry) return never()
-  const signal = await nextSignal(
-    branch,
-    call,
-    endOfChild(child.incarnation),
-    null,
-    `saga "${child.id}"`,
-  ).catch((error: unknown) => {
+  const signal = await nextSignal(branch, call, endOfChild(child.incarnation), null, {
+    for: 'child',
+    name: child.id,
+  }).catch((error: unknown) => {
     run.put(settledAs(branch, row, 'failed', error))
     throw error
   })

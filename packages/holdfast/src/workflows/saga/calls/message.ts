@@ -93,7 +93,7 @@ async function publishAndWait(
       reply?.on[INTERNALS].collect?.(caller, run.env.guard, run.env.nowMs() - dueMs)
     run.mailbox.replySources.add(collect)
     try {
-      const signal = await nextSignal(branch, call, signalName, untilMs, `the reply to "${call.step}"`)
+      const signal = await nextSignal(branch, call, signalName, untilMs, { for: 'reply', name: call.step })
       row = run.put(settledByReply(branch, row, signal, replyTimeoutError(row, message)))
     } catch (error) {
       run.put(settledAs(branch, row, 'failed', error)) // the branch was closed after the message was sent

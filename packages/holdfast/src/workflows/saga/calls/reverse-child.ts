@@ -8,8 +8,9 @@ import { neverAborted } from '../execution/compensate.ts'
 import { retryStatement } from '../execution/retry-statement.ts'
 import type { SagaRun } from '../execution/saga-run.ts'
 import { insertDecision } from '../journal/call-statements.ts'
-import { type CallRow, JOB_CALL, type SagaEnd } from '../journal/rows.ts'
+import { type CallRow, JOB_CALL } from '../journal/rows.ts'
 import { cancelChild } from '../journal/signals.ts'
+import { isForward, type SagaState } from '../journal/states.ts'
 import { setWoken } from '../journal/wake-runners.ts'
 import { wakeRunners } from '../local-runners.ts'
 
@@ -55,11 +56,11 @@ export async function reverseChild(
           `saga "${child.id}" has passed its pivot or confirmed a reservation; pass a compensate option to s.child, then retry`,
         )
       await ask('reopen a child saga', (tx) => reopen(tx, child))
-    } else if (found.state === 'running' && !isCancelled) {
+    } else if (isForward(found.state) && !isCancelled) {
       isCancelled = true
       await ask('cancel a child saga', (tx) => cancelChild(tx, child.id))
     } else if (run.wakeCount === wakeCount)
-      await run.wait(undefined, `the end of saga "${child.id}"`, neverAborted())
+      await run.wait(undefined, { for: 'child', name: child.id }, neverAborted())
   }
 }
 
@@ -69,7 +70,9 @@ function remainsOf({ isJob }: Child, found?: { readonly effects: unknown }): fal
 }
 
 async function readChild(store: Store, { id, incarnation }: Child) {
-  const [found] = await store.read<Omit<SagaEnd, 'reason'> & Record<'pivots' | 'effects', unknown>>(
+  const [found] = await store.read<
+    { state: SagaState; output: string | null } & Record<'pivots' | 'effects', unknown>
+  >(
     sql`select state, output, (select count(*) from ${store.table('saga_call')} as c where c.incarnation = s.incarnation
         and kind in ('pivot', 'confirm') and outcome = 'done') as pivots,
         (select count(*) from ${store.table('saga_call')} as c where c.incarnation = s.incarnation
@@ -82,8 +85,8 @@ async function readChild(store: Store, { id, incarnation }: Child) {
 async function reopen(tx: Transaction, { id, incarnation }: Child): Promise<void> {
   const error = { name: 'Parent', message: 'its parent has compensated it' }
   const changed = await tx.execute(
-    sql`update ${tx.store.table('saga')} set state = 'compensating', ended_at_ms = null, output = null, ${setWoken(tx.store)}, cancel = 1,
-      reason = ${error.message} where id = ${id} and incarnation = ${incarnation} and state = 'completed'`,
+    sql`update ${tx.store.table('saga')} set phase = 'compensating', ended_at_ms = null, output = null, ${setWoken(tx.store)}, cancel = 1,
+      reason = ${JSON.stringify(error)} where id = ${id} and incarnation = ${incarnation} and phase = 'completed'`,
   )
   const cause: CompensationCause = { kind: 'cancelled', error: { ...error, headline: error.message } }
   if (changed > 0) await insertDecision(tx, incarnation, JSON.stringify(cause))

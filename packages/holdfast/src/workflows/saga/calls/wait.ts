@@ -9,6 +9,7 @@ import { type BranchPosition, isDelivered, type PositionedCall } from '../execut
 import { REPLAYED } from '../execution/timeline.ts'
 import { type CallRow, STAGE, WAIT_MAX_MS } from '../journal/rows.ts'
 import { noteRefusal, type Signal } from '../journal/signals.ts'
+import type { Wait } from '../journal/states.ts'
 import { standardSchema } from '../journal/value.ts'
 import { mayBegin, settledAs } from './perform.ts'
 
@@ -44,7 +45,7 @@ export function callSleep(branch: BranchPosition, name: string, length: number |
         }),
       )
     const untilMs = row.dueAtMs as number
-    while (untilMs > run.env.nowMs()) await run.wait(untilMs, `sleep "${call.step}"`, signal)
+    while (untilMs > run.env.nowMs()) await run.wait(untilMs, { for: 'timer', name: call.step }, signal)
     await run.turn({ atMs: untilMs, rank: TIMER_RANK + row.beginOrder, isTimer: true, signal })
   })
 }
@@ -121,7 +122,7 @@ export async function nextSignal(
   call: PositionedCall,
   name: string,
   untilMs: number | null,
-  reason = `signal "${name}"`,
+  wait: Wait = { for: 'signal', name },
   setAside?: ReadonlySet<string>,
 ): Promise<Signal | undefined> {
   const { mailbox } = run
@@ -139,7 +140,7 @@ export async function nextSignal(
       closed.throwIfAborted()
       const signal = inTime()
       if (signal === undefined && !isOver()) {
-        await run.wait(untilMs ?? undefined, reason, closed)
+        await run.wait(untilMs ?? undefined, wait, closed)
         continue
       }
       const event =

@@ -1,10 +1,12 @@
+import type { Wait } from '../journal/states.ts'
+
 /** Never resolves. The code that awaits it is abandoned and garbage-collected. */
 export const never = <T>(): Promise<T> => new Promise<T>(() => {})
 
-interface Wait {
+interface WaitingCall {
   readonly untilMs: number | undefined
-  /** Describes the wait for operators, for example `sleep "cool-down"`. */
-  readonly description: string
+  /** Undefined if the call waits only for a slot. */
+  readonly what: Wait | undefined
   timer: NodeJS.Timeout | undefined
   resume(): void
 }
@@ -23,7 +25,7 @@ interface ActivityEvents {
  */
 export class ActiveCalls {
   readonly #events: ActivityEvents
-  readonly #waits = new Set<Wait>()
+  readonly #waits = new Set<WaitingCall>()
   #busy = 0
   #idle = false
   #isCheckScheduled = false
@@ -47,9 +49,8 @@ export class ActiveCalls {
     return this.#waits.size > 0
   }
 
-  /** Describes all current waits for operators. Null if no call is waiting. */
-  get reason(): string | null {
-    return [...this.#waits].map((wait) => wait.description).join(', ') || null
+  get waits(): Wait[] {
+    return [...this.#waits].flatMap(({ what }) => what ?? [])
   }
 
   /** The earliest time at which a wait expires. Undefined if no wait has a time limit. */
@@ -96,9 +97,9 @@ export class ActiveCalls {
    * Waits until `untilMs` or until `wake` is called. The call does not count as active during the wait.
    * @throws the signal's reason if the signal aborts
    */
-  async wait(untilMs: number | undefined, description: string, signal: AbortSignal): Promise<void> {
+  async wait(untilMs: number | undefined, what: Wait | undefined, signal: AbortSignal): Promise<void> {
     signal.throwIfAborted()
-    const wait: Wait = { untilMs, description, timer: undefined, resume: () => {} }
+    const wait: WaitingCall = { untilMs, what, timer: undefined, resume: () => {} }
     let abort!: () => void
     const woken = new Promise<void>((resolve, reject) => {
       wait.resume = resolve

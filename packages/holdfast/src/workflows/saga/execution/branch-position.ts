@@ -142,7 +142,11 @@ export class BranchPosition {
       }
       const ended = work(call).then(
         (value) => onEnded(() => resolve(value)),
-        (error: unknown) => onEnded(() => reject(error)),
+        (error: unknown) => {
+          // A group passes on the error of its branch.
+          if (!run.thrownBy.has(error)) run.thrownBy.set(error, position)
+          onEnded(() => reject(error))
+        },
       )
       run.openCalls.set(position, ended)
     })

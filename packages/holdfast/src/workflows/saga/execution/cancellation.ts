@@ -9,15 +9,15 @@
  * The compensation itself is in compensate.ts.
  */
 import { setMaxListeners } from 'node:events'
-import { type ErrorRecord, parseError, recordError, restoreError } from '../../../core/error-record.ts'
+import { parseError, recordError, restoreError } from '../../../core/error-record.ts'
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import { TIMER_MAX_MS } from '../../../core/validation/option-schemas.ts'
-import { STAGE } from '../journal/rows.ts'
+import { type Reason, STAGE } from '../journal/rows.ts'
 import type { RecordedCalls } from './recorded-calls.ts'
 
 export interface CompensationCause {
   readonly kind: 'failed' | 'cancelled'
-  readonly error: ErrorRecord
+  readonly error: Reason
 }
 
 /** `cancelled` means that somebody asked for it. A time-out is a failure. */

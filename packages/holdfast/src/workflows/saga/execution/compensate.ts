@@ -56,7 +56,7 @@ function decideToCompensate(run: SagaRun, cause: CompensationCause): void {
   if (run.calls.compensationDecision !== undefined) return
   run.put(run.calls.newDecision('compensate', JSON.stringify(cause), run.env.nowMs()))
   const writes = run.writer.pending()
-  if (writes.start === undefined) writes.change = run.change({ reason: JSON.stringify(cause.error) })
+  if (writes.start === undefined) writes.change = run.change({})
 }
 
 /** Compensates all calls with an unknown outcome. Returns false if the saga left memory in the meantime. */

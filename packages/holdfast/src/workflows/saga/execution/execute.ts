@@ -1,6 +1,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { isRefusal, recordError } from '../../../core/error-record.ts'
 import { HoldfastError } from '../../../core/errors/errors.ts'
+import type { Reason } from '../journal/rows.ts'
 import { encodeSagaResult } from '../journal/value.ts'
 import type { BranchPosition } from './branch-position.ts'
 import type { CompensationCause } from './cancellation.ts'
@@ -115,11 +116,24 @@ async function finish(run: SagaRun, ended: Settled): Promise<void> {
   const output = ended.kind === 'returned' ? encodeOutput(run.id, ended.output) : ended
   if ('error' in output) {
     if (run.cancellation.pivotPassed) return run.stuck(output.error, undefined)
-    return compensateAndEnd(run, { kind: 'failed', error: recordError(output.error) })
+    return compensateAndEnd(run, { kind: 'failed', error: reasonOf(run, output.error) })
   }
   if (!(await compensateUnknownCalls(run))) return
   if (!(await confirmAll(run))) return
   await run.end({ state: 'completed', output: output.text, reason: null })
+}
+
+const CAUSES_MAX = 10
+
+/** Records the error, with the call that has thrown it or one of its causes. A retry continues at that call. */
+function reasonOf({ thrownBy }: SagaRun, thrown: unknown): Reason {
+  const record = recordError(thrown)
+  for (let error = thrown, depth = 0; error instanceof Error && depth < CAUSES_MAX; depth++) {
+    const position = thrownBy.get(error)
+    if (position !== undefined) return { ...record, position }
+    error = error instanceof AggregateError ? error.errors[0] : error.cause
+  }
+  return record
 }
 
 function encodeOutput(

@@ -1,7 +1,13 @@
 /** The last write of a run, after which the runner removes the saga from memory. */
 
 import type { LogFields } from '../../../core/diagnostics/log.ts'
-import { type ErrorRecord, isRefusal, recordError, restoreError } from '../../../core/error-record.ts'
+import {
+  type ErrorRecord,
+  isRefusal,
+  parseError,
+  recordError,
+  restoreError,
+} from '../../../core/error-record.ts'
 import type { HoldfastError } from '../../../core/errors/errors.ts'
 import type { OpenAttempts } from '../attempts/late-attempts.ts'
 import { markUnknown } from '../journal/call-statements.ts'
@@ -12,7 +18,7 @@ import {
   type PendingWrites,
   WriteOutcomeUnknown,
 } from '../journal/journal.ts'
-import { MISMATCH, type SagaChange, type SagaEnd, type SagaRow } from '../journal/rows.ts'
+import type { SagaChange, SagaEnd, SagaRow } from '../journal/rows.ts'
 import { announceEnd } from '../journal/signals.ts'
 import type { RecordedCalls } from './recorded-calls.ts'
 import type { RunEnvironment } from './run-environment.ts'
@@ -71,10 +77,17 @@ export async function writeStuck(run: LeavingRun, error: unknown): Promise<void>
   const writes = env.journal.writer(run.writer.author).pending()
   writes.statements.push((tx) => markUnknown(tx, [row.incarnation]))
   logStuck(run, record)
-  await writeChange(run, writes, { ...ended, held: false, dueAtMs: null, endedAtMs: null }, ended).then(
+  await writeChange(run, writes, changeOf(row, ended), ended).then(
     () => env.onOver(ended),
     (rejected) => drop(run, rejected),
   )
+}
+
+/** Returns the change with which a saga becomes stuck. An end also needs its time. */
+export function changeOf({ parentId }: SagaRow, { state, output, reason }: SagaEnd): SagaChange {
+  const givesUp = state === 'stuck' || (state === 'failed' && parentId === null)
+  const cause = givesUp ? parseError(reason ?? '').group : undefined
+  return { phase: state, held: false, dueAtMs: null, endedAtMs: null, output, reason, cause }
 }
 
 export function logStuck({ env, logFields }: LeavingRun, record: ErrorRecord): void {
@@ -118,7 +131,10 @@ export function awaitMatchingCode(
   return {
     held: false,
     dueAtMs: nowMs + Math.min(REPLAY_DELAY.maxMs, Math.max(REPLAY_DELAY.minMs, ageMs)),
-    reason: `${MISMATCH}at ${place}, journal: ${recorded}, code: ${called}`,
+    parked: {
+      atMs: nowMs,
+      waits: [{ for: 'code', name: `at ${place}, journal: ${recorded}, code: ${called}` }],
+    },
   }
 }
 

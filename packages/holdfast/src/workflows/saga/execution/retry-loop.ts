@@ -76,7 +76,7 @@ export async function attemptWithRetries<T>(
   const earlier = new EarlierAttempts(run, attemptKey(about.key, row), row)
   let unknown = rules.startsUnknown
   for (;;) {
-    await untilDue(run, row, phase, limits, earlier)
+    await untilDue(run, row, limits, earlier)
     if (rules.parkIfYielding()) return never()
     await earlier.ended(signal)
     const late = earlier.takeSuccess()
@@ -118,12 +118,11 @@ export async function attemptWithRetries<T>(
 async function untilDue(
   run: SagaRun,
   row: CallRow,
-  phase: AttemptPhase,
   { policy, signal }: RetryLimits,
   earlier: EarlierAttempts,
 ): Promise<void> {
   while (!signal.aborted && !earlier.hasSucceeded && isPending(row, run.env.nowMs(), policy))
-    await run.wait(row.dueAtMs as number, `retry of ${phase} "${row.step}"`, signal).catch(() => {})
+    await run.wait(row.dueAtMs as number, { for: 'retry', name: row.step }, signal).catch(() => {})
   await run.durable()
   if (run.idle) await run.regainSlot(signal)
 }

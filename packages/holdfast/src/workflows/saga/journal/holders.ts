@@ -2,6 +2,7 @@
 import { isLeased } from '../../../primitives/lease/heartbeat.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
+import { inIndex } from './tables.ts'
 
 /** The suffix makes the cleanup delete the leases of former runners. */
 export const RUNNERS = 'saga-runners/members'
@@ -19,6 +20,12 @@ export function leaseOf({ table }: Store, owner: string | Sql): Sql {
 /** A condition that is true until the lease is revoked. A revocation cannot overlap the statement's transaction. */
 export function isCurrent(store: Store, { owner, leaseEpoch }: Holder): Sql {
   return sql`exists (select 1 from ${leaseOf(store, owner)} and l.epoch = ${leaseEpoch}${store.dialect.forKeyShare})`
+}
+
+/** Selects from the sagas that are marked as held, which are in two index ranges. `where` can use the alias `s`. */
+export function selectHeldSagas({ table }: Store, columns: Sql, where: Sql): Sql {
+  const select = sql`select ${columns} from ${table('saga')} as s where ${where}`
+  return sql`${select} and state = 'running' union all ${select} and ${inIndex('held')}`
 }
 
 /** Returns the SQL after FROM that selects the live runners, as `r`. Continue it with a condition on `r.name`. */

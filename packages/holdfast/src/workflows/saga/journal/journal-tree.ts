@@ -1,11 +1,13 @@
 import { sql } from '../../../store/sql/sql.ts'
 import type { TransactionBase } from '../../../store/store.ts'
 import { readCalls } from './call-statements.ts'
-import { type CallRow, childOf, type SagaRow, type SagaState } from './rows.ts'
+import { currentState } from './current-state.ts'
+import { type CallRow, childOf, type SagaRow } from './rows.ts'
+import type { SagaState } from './states.ts'
 
 /** The journal of a saga, with those of its descendants. */
-export interface JournalTree
-  extends Pick<SagaRow, 'id' | 'incarnation' | 'name' | 'retryId' | 'state' | 'parentId'> {
+export interface JournalTree extends Pick<SagaRow, 'id' | 'incarnation' | 'name' | 'retryId' | 'parentId'> {
+  readonly state: SagaState
   readonly reason: string | null
   readonly isJob: boolean
   readonly hasEnded: boolean
@@ -25,8 +27,8 @@ export interface JournalTree
 type Reader = Pick<TransactionBase, 'store' | 'query'>
 
 interface TreeRow
-  extends Record<'id' | 'name' | 'status', string>,
-    Record<'kind' | 'parent_id' | 'reason' | 'cause' | 'start_key', string | null>,
+  extends Record<'id' | 'name', string>,
+    Record<'kind' | 'parent_id' | 'reason' | 'cause' | 'dedup_key' | 'waits_for', string | null>,
     Record<'incarnation' | 'retry_id' | 'ended_at_ms' | 'held_epoch' | 'is_erased', unknown> {
   readonly state: SagaState
 }
@@ -35,9 +37,8 @@ interface TreeRow
 export async function readTrees(tx: Reader, ids: readonly string[]): Promise<JournalTree[]> {
   if (ids.length === 0) return []
   const rows = await tx.query<TreeRow>(
-    sql`select id, incarnation, name, kind, retry_id, state, status, parent_id, reason, cause, ended_at_ms, held_epoch, is_erased,
-        coalesce(debounce_key, unique_key, former_key) as start_key
-      from ${tx.store.table('saga')} where ${tx.store.dialect.isOneOf(sql`id`, 'text', ids)} order by id`,
+    sql`select id, incarnation, name, kind, retry_id, ${currentState(tx.store)} as state, waits_for, parent_id, reason, cause, ended_at_ms, held_epoch, 
+        is_erased, dedup_key from ${tx.store.table('saga')} as s where ${tx.store.dialect.isOneOf(sql`id`, 'text', ids)} order by id`,
   )
   const journals = await readCalls(
     tx,
@@ -59,8 +60,8 @@ export async function readTrees(tx: Reader, ids: readonly string[]): Promise<Jou
       hasGivenUp: row.cause !== null,
       isHeld: row.held_epoch !== null,
       isErased: Number(row.is_erased) === 1,
-      isDeduplicated: row.start_key !== null,
-      waitsForCode: row.status.endsWith('/code'),
+      isDeduplicated: row.dedup_key !== null,
+      waitsForCode: row.waits_for === 'code',
       calls,
       children: await readChildren(tx, saga, calls),
     })

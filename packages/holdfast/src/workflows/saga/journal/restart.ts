@@ -35,8 +35,8 @@ export async function restart(tx: Transaction, plan: RetryPlan, { isChild = fals
     sql`delete from ${table('saga_signal')} where ${isOwn} and ${dialect.isOneOf(sql`name`, 'text', obsolete)}`,
   )
   await tx.execute(
-    sql`update ${table('saga')} set retry_id = ${newIncarnation()}, epoch = epoch + 1, state = 'running', ${setWoken(tx.store)},
-        output = null, reason = null, deadline_at_ms = null, cancel = 0, crashes = 0, interruptions = 0,
+    sql`update ${table('saga')} set retry_id = ${newIncarnation()}, epoch = epoch + 1, phase = 'forward', ${setWoken(tx.store)},
+        output = null, reason = null, cause = null, waits_for = null, waits = null, deadline_at_ms = null, cancel = 0, crashes = 0, interruptions = 0,
         mismatched_at_ms = null, mismatched_by = null${saga.hasEnded ? BEGIN_AGAIN : sql``}
       where id = ${saga.id}`,
   )
@@ -45,10 +45,7 @@ export async function restart(tx: Transaction, plan: RetryPlan, { isChild = fals
 }
 
 /** An ended saga counts towards its rate again. A newer saga may have its debounce key or its unique key. */
-const BEGIN_AGAIN: Sql = sql.raw(
-  `, ended_at_ms = null, kept_ms = 0, begun = 0,
-    former_key = coalesce(debounce_key, unique_key, former_key), debounce_key = null, unique_key = null`,
-)
+const BEGIN_AGAIN: Sql = sql.raw(', ended_at_ms = null, kept_ms = 0, begun = 0, dedup = null')
 
 /** Returns the names of the events that have announced the ends of the children that will run again. */
 function endsOfRepeatedChildren({ saga, kept, children }: RetryPlan): string[] {

@@ -14,10 +14,19 @@
  *
  * @see docs/design/0049-retries-and-callbacks.md
  */
-import { chainOf, parseError } from '../../../core/error-record.ts'
+import { parseError } from '../../../core/error-record.ts'
 import { keepDraws, mayUseIds, seesKeptIds } from './drawn-values.ts'
 import type { JournalTree } from './journal-tree.ts'
-import { ABANDONED, begunJobRow, type CallKind, type CallRow, callerOf, markerRow, STAGE } from './rows.ts'
+import {
+  ABANDONED,
+  begunJobRow,
+  type CallKind,
+  type CallRow,
+  callerOf,
+  markerRow,
+  type Reason,
+  STAGE,
+} from './rows.ts'
 
 export interface RetryPlan {
   readonly saga: JournalTree
@@ -147,16 +156,8 @@ function findCut(
 
 /** Returns the call whose error has ended the saga. Empty if the code has thrown an error of its own. */
 function culpritOf({ reason }: JournalTree, calls: readonly CallRow[]): CallRow[] {
-  const thrown = chainOf(parseError(reason ?? '')).find(
-    ({ code }) => code === 'SAGA_STEP_FAILED' || code === 'WAIT_TIMEOUT',
-  )
-  const culprit = calls.findLast(
-    (row) =>
-      hasFailed(row) &&
-      (thrown?.message.startsWith(`step "${row.step}" failed: `) ||
-        thrown?.message === parseError(row.error ?? '').message),
-  )
-  return culprit === undefined ? [] : [culprit]
+  const { position } = parseError(reason ?? '') as Reason
+  return calls.filter((row) => row.position === position && hasFailed(row))
 }
 
 /**

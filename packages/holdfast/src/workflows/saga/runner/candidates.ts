@@ -1,23 +1,40 @@
 /**
  * Reads the due sagas among which the scheduler chooses. A *lane* is an index range whose sagas are sorted by
- * due time, such as one urgency of one kind. The statements find the lanes with one index lookup each,
+ * due time: one urgency of one kind, or of one key. The statements find the lanes with one index lookup each,
  * and read only their heads. Their cost therefore does not grow with the number of waiting sagas.
+ *
+ * If the keys at a kind's head are at their limit, the claim walks the lanes of its keys. That walk must not visit a key whose
+ * sagas are due next week, so it covers only *ready* sagas. A saga is ready if it was due at its start. `markReady` adds the
+ * others when they are due, and only if a walk is needed. They are in the lanes of their kind all along.
  *
  * @see https://wiki.postgresql.org/wiki/Loose_indexscan
  */
 
+import { constantLimit, evaluatedOnce, hiddenLimit, unindexed } from '../../../store/sql/planner.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../../store/store.ts'
 import type { AnySaga } from '../definition.ts'
 import { canRun } from '../journal/can-run.ts'
-import { kindsAs } from '../journal/columns.ts'
+import { columns, rowsOf } from '../journal/columns.ts'
+import { selectHeldSagas } from '../journal/holders.ts'
 import { mayMatch } from '../journal/mismatches.ts'
+import { inIndex } from '../journal/tables.ts'
+import type { DueKind } from './poll.ts'
 import { begunInWindow } from './rates.ts'
 import { type Candidate, freeSlots, type Usage } from './scheduler.ts'
 
+/** How many sagas of a kind are read in their exact order, before the claim walks the keys. */
+export const DEEP_HEAD = 200
+/** One walk stops after this many keys that are below their limits. The next one continues there. */
+const KEYS_MAX = 200
+const KEY_HEADS_MAX = 2_000
+const MARKED_MAX = 5_000
+/** Above every value of the column `urgency`. */
+const TOP = sql`100000`
+
 export interface Search {
   readonly owner: string
-  /** The number of sagas that the runner can load. */
+  /** The number of sagas to read from each lane. */
   readonly room: number
   /** Sagas with this many crashes are left out. */
   readonly crashesRefused: number
@@ -27,89 +44,159 @@ export interface Search {
   readonly locksHeads?: boolean
 }
 
+type Kind = Pick<DueKind, 'name' | 'sinceMs'>
+
 /** Reads the heads of all urgencies of these kinds. Pass `limited` if they belong to that definition. */
 export function readHeads(
   tx: Transaction,
-  kinds: readonly string[],
+  kinds: readonly Kind[],
   search: Search,
   limited?: AnySaga,
 ): Promise<Candidate[]> {
   const { store } = tx
-  const heads = headsOf(store, sql`lanes`, IN_LANE, search)
-  const lanes = lanesOf(store, kindsAs(store.dialect, kinds))
-  return read(tx, sql`with recursive ${lanes} ${select(store, heads, search.room, limited)}`)
+  const heads = headsOf(store, sql`lanes`, sql`${IN_LANE} and ${isWanted(store, search)}`, search)
+  return read(tx, sql`with recursive ${lanesOf(store, kinds)} ${select(store, heads, search.room, limited)}`)
 }
 
 /**
  * PostgreSQL: selects and locks the most urgent sagas of one kind. The lanes come in descending order, and the
  * lateral join stops at the limit, so no other row is locked. The query `limit` runs first.
  */
-export function lockMostUrgent(store: Store, kind: string, search: Search, limit: Sql): Sql {
-  return sql`with recursive ${lanesOf(store, sql`(select cast(${kind} as text) as kind) as g`)}
-    select s.id, s.begun, s.flow_key from ${headsOf(store, sql`lanes`, IN_LANE, { ...search, locksHeads: true })}
-    limit (${limit})`
+export function lockMostUrgent(store: Store, kind: Kind, search: Search, limit: Sql): Sql {
+  const heads = headsOf(store, sql`lanes`, sql`${IN_LANE} and ${isWanted(store, search)}`, {
+    ...search,
+    locksHeads: true,
+  })
+  return sql`with recursive ${lanesOf(store, [kind])} select s.id, s.begun, s.saga_key from ${heads} limit (${limit})`
 }
 
-/** Defines `lanes`, with one row for each urgency of each kind in `given`. */
-function lanesOf({ table }: Store, given: Sql): Sql {
+const KIND = columns('kind due_at_ms')
+
+/** Defines `lanes`, with one row for each urgency of each kind. */
+function lanesOf({ table, dialect }: Store, kinds: readonly Kind[]): Sql {
+  const given = rowsOf(
+    dialect,
+    'g',
+    KIND,
+    kinds.map(({ name, sinceMs }) => [name, sinceMs]),
+  )
   const below = (urgency: Sql) =>
-    sql`(select urgency from ${table('saga')} where name = g.kind and urgency < ${urgency} and poll_at_ms is not null
-      and priority >= 0 order by urgency desc limit 1)`
-  return sql`lanes as (select g.kind, ${below(sql`100000`)} as urgency from ${given}
-    union all select g.kind, ${below(sql`g.urgency`)} from lanes as g where g.urgency is not null)`
+    sql`(select urgency from ${table('saga')} where name = g.kind and urgency < ${urgency} and ${inIndex('urgency')}
+      order by urgency desc limit 1)`
+  return sql`lanes as (select g.kind, g.due_at_ms as since_ms, ${below(TOP)} as urgency from ${given}
+    union all select g.kind, g.since_ms, ${below(sql`g.urgency`)} from lanes as g where g.urgency is not null)`
 }
 
-/** The last condition is always true, and selects the index `saga_urgency`. */
-const IN_LANE = sql`name = lane.kind and urgency = lane.urgency and priority >= 0`
+const IN_LANE = sql`name = lane.kind and urgency = lane.urgency and poll_at_ms >= lane.since_ms and ${inIndex('urgency')}`
 
-/** Reads the heads of all keys of a definition that are not at their limit. */
-export function readHeadsOfKeys(
+/** Makes the next due sagas of a kind ready. Skips locked rows. */
+export async function markReady(tx: Transaction, name: string): Promise<void> {
+  const { table, dialect } = tx.store
+  const due = sql`select id from ${unreadyFrom(tx.store, name)}
+    order by poll_at_ms ${constantLimit(MARKED_MAX)}${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`
+  await tx.execute(sql`update ${table('saga')} set is_ready = 1 where id in (${due})`)
+}
+
+function unreadyFrom({ table, dialect }: Store, name: string): Sql {
+  return sql`${table('saga')} where name = ${name} and ${inIndex('unready')} and poll_at_ms <= ${evaluatedOnce(dialect.nowMs)}`
+}
+
+/**
+ * Reads the heads of the keys from `firstKey` on that are not at their limit. `lastKey` is the last of these keys, if the walk
+ * has stopped before the end.
+ */
+export async function readHeadsOfKeys(
   tx: Transaction,
   saga: AnySaga,
   usage: Usage,
   search: Search,
-): Promise<Candidate[]> {
+  firstKey: string,
+): Promise<{ heads: Candidate[]; lastKey: string | undefined }> {
   const { store } = tx
-  const { concurrencyPerKey = Infinity, rate, held } = usage
-  const waiting = sql`${store.table('saga')} where name = ${saga.name} and poll_at_ms is not null and flow_key is not null`
-  const below = (urgency: Sql) =>
-    sql`(select urgency from ${waiting} and urgency < ${urgency} order by urgency desc limit 1)`
-  const key = (after: Sql) =>
-    sql`(select flow_key from ${waiting} and urgency = g.urgency${after} order by flow_key limit 1)`
-  const full = [...held].filter(([, count]) => count >= concurrencyPerKey).map(([name]) => name)
-  // An odd urgency means that the saga has begun, so the rate does not apply.
-  const lanes = sql`urgencies as (select ${below(sql`100000`)} as urgency
-      union all select ${below(sql`g.urgency`)} from urgencies as g where g.urgency is not null),
-    lanes as (select g.urgency, ${key(sql``)} as flow_key from urgencies as g where g.urgency is not null
-      union all select g.urgency, ${key(sql` and flow_key > g.flow_key`)} from lanes as g where g.flow_key is not null),
-    free as (select urgency, flow_key from lanes as g where g.flow_key is not null and not (${store.dialect.isOneOf(sql`g.flow_key`, 'text', full)})
-      and (g.urgency % 2 = 1 or ${begunInWindow(store, saga.name, rate, sql`g.flow_key`)} < ${rate?.limit ?? 1}))`
-  const inLane = sql`name = ${saga.name} and urgency = lane.urgency and flow_key = lane.flow_key`
+  const { concurrencyPerKey = Infinity, held } = usage
+  const full = [...held].filter(([, count]) => count >= concurrencyPerKey).map(([key]) => key)
   const room = Math.min(search.room, freeSlots(usage), concurrencyPerKey)
-  const heads = headsOf(store, sql`free`, inLane, { ...search, room })
-  return read(tx, sql`with recursive ${lanes} ${select(store, heads, KEY_HEADS_MAX, saga)}`)
+  const where = sql`${inLaneOfKey(saga.name)} and ${isWanted(store, search)}`
+  const walk = sql`with recursive ${freeKeysOf(store, saga.name, usage.rate, full, firstKey)}`
+  const rows = await tx.query<StoredCandidate & { last_key: string | null }>(
+    sql`${walk} select found.*, walked.last_key
+      from (select case when count(*) = ${KEYS_MAX} then max(saga_key) end as last_key from free) as walked
+      left join (${select(store, headsOf(store, sql`free`, where, { ...search, room }), KEY_HEADS_MAX, saga)}) as found on true`,
+  )
+  return {
+    heads: rows.filter(({ id }) => id !== null).map(toCandidate),
+    lastKey: rows[0]?.last_key ?? undefined,
+  }
 }
 
-const KEY_HEADS_MAX = 2_000
+/** Defines `free`, with the first lanes of ready sagas whose key is neither `full` nor at its rate. */
+function freeKeysOf(
+  store: Store,
+  name: string,
+  rate: Usage['rate'],
+  full: readonly string[],
+  firstKey: string,
+): Sql {
+  const ready = sql`${store.table('saga')} where name = ${name} and ${inIndex('ready')}`
+  const below = (urgency: Sql) =>
+    sql`(select urgency from ${ready} and urgency < ${urgency} order by urgency desc limit 1)`
+  const key = (range: Sql) =>
+    sql`(select saga_key from ${ready} and urgency = g.urgency and ${range} order by saga_key limit 1)`
+  // An odd urgency means that the saga has begun, so the rate does not apply.
+  return sql`urgencies as (select ${below(TOP)} as urgency
+      union all select ${below(sql`g.urgency`)} from urgencies as g where g.urgency is not null),
+    keys as (select g.urgency, ${key(sql`saga_key >= ${firstKey}`)} as saga_key from urgencies as g where g.urgency is not null
+      union all select g.urgency, ${key(sql`saga_key > g.saga_key`)} from keys as g where g.saga_key is not null),
+    free as (select urgency, saga_key from keys as g
+      where g.saga_key is not null and not (${store.dialect.isOneOf(sql`g.saga_key`, 'text', full)})
+        and (g.urgency % 2 = 1 or ${begunInWindow(store, name, rate, sql`g.saga_key`)} < ${rate?.limit ?? 1})
+      ${constantLimit(KEYS_MAX)})`
+}
+
+function inLaneOfKey(name: string): Sql {
+  return sql`name = ${name} and urgency = lane.urgency and saga_key = lane.saga_key and ${inIndex('ready')}`
+}
+
+/**
+ * Returns queries of which one finds a row if a claim could take a saga of this kind within `withinMs`, once it has a slot.
+ * They read what a claim reads, so a drain does not pass the backlog behind a rate.
+ */
+export function selectClaimable(store: Store, { name, options }: AnySaga, withinMs: number): Sql[] {
+  const isDue = canRun(store, { withinMs })
+  if (options.rate === undefined)
+    return [
+      sql`select 1 from ${store.table('saga')} as s where name = ${name} and ${inIndex('poll')} and ${isDue}`,
+    ]
+  const rate = { ...options.rate, perMs: options.rate.perMs - withinMs }
+  return [
+    sql`with recursive ${lanesOf(store, [{ name, sinceMs: 0 }])}
+      select 1 from ${headsOf(store, sql`lanes`, sql`${IN_LANE} and ${isDue}`, { room: DEEP_HEAD })}
+      where s.begun + s.cancel > 0 or ${begunInWindow(store, name, rate, sql`s.saga_key`)} < ${rate.limit}`,
+    sql`with recursive ${freeKeysOf(store, name, rate, [], '')}
+      select 1 from ${headsOf(store, sql`free`, sql`${inLaneOfKey(name)} and ${isDue}`, { room: 1 })}`,
+    sql`select 1 from ${unreadyFrom(store, name)}`,
+  ]
+}
 
 /** A statement with `select *` would not be prepared. */
 const COLUMNS = sql.raw(
-  's.id, s.name, s.flow_key, s.urgency, s.poll_at_ms, s.place, s.begun, s.cancel, s.crashes',
+  's.id, s.name, s.saga_key, s.urgency, s.poll_at_ms, s.place, s.begun, s.cancel, s.crashes',
 )
 
-/** Returns a FROM clause with the first due sagas of each lane, under the alias `s`. */
+function isWanted(store: Store, { owner, crashesRefused, locked }: Search): Sql {
+  const isUnlocked =
+    locked.length > 0 ? sql` and not ${unindexed(store.dialect.isOneOf(sql`s.id`, 'text', locked))}` : sql``
+  return sql`${canRun(store)} and ${mayMatch(store, owner)} and crashes < ${crashesRefused}${isUnlocked}`
+}
+
+/** Returns a FROM clause with the first sagas of each lane that meet `where`, under the alias `s`. */
 function headsOf(
-  store: Store,
+  { dialect, table }: Store,
   lanes: Sql,
-  inLane: Sql,
-  { owner, room, crashesRefused, locked, locksHeads }: Search,
+  where: Sql,
+  { room, locksHeads }: Pick<Search, 'room' | 'locksHeads'>,
 ): Sql {
-  const { dialect, table } = store
-  const isUnlocked = locked.length > 0 ? sql` and not (${dialect.isOneOf(sql`s.id`, 'text', locked)})` : sql``
-  // The subquery hides the limit. If the planner expected fewer rows than that, it would sort the whole lane.
-  const first = sql`from ${table('saga')} as s where ${inLane} and ${canRun(store)}
-    and ${mayMatch(store, owner)} and crashes < ${crashesRefused}${isUnlocked}
-    order by poll_at_ms, place limit (select cast(${room} as integer))`
+  const first = sql`from ${table('saga')} as s where ${where} order by poll_at_ms, place ${hiddenLimit(room)}`
   return dialect.lateral
     ? sql`${lanes} as lane cross join lateral (select ${COLUMNS} ${first}${locksHeads ? dialect.forUpdate({ skipLocked: true }) : sql``}) as s`
     : sql`${lanes} as lane cross join ${table('saga')} as s on s.rowid in (select rowid ${first})`
@@ -118,7 +205,7 @@ function headsOf(
 /** `limit` applies to each definition, so that one definition cannot hide the others. */
 function select(store: Store, heads: Sql, limit: number, limited: AnySaga | undefined): Sql {
   return sql`select ${COLUMNS},
-      ${begunInWindow(store, limited?.name ?? '', limited?.options.rate, sql`s.flow_key`)} as used
+      ${begunInWindow(store, limited?.name ?? '', limited?.options.rate, sql`s.saga_key`)} as used
     from (select ${COLUMNS}, row_number() over (partition by s.name order by s.urgency desc, s.poll_at_ms, s.place) as n from ${heads}) as s
     where n <= ${limit}`
 }
@@ -127,14 +214,18 @@ interface StoredCandidate
   extends Record<'urgency' | 'poll_at_ms' | 'place' | 'begun' | 'cancel' | 'crashes' | 'used', unknown> {
   readonly id: string
   readonly name: string
-  readonly flow_key: string | null
+  readonly saga_key: string | null
 }
 
 async function read(tx: Transaction, statement: Sql): Promise<Candidate[]> {
-  return (await tx.query<StoredCandidate>(statement)).map((row) => ({
+  return (await tx.query<StoredCandidate>(statement)).map(toCandidate)
+}
+
+function toCandidate(row: StoredCandidate): Candidate {
+  return {
     id: row.id,
     name: row.name,
-    key: row.flow_key ?? '',
+    key: row.saga_key ?? '',
     urgency: Number(row.urgency),
     dueAtMs: Number(row.poll_at_ms),
     place: Number(row.place),
@@ -142,14 +233,14 @@ async function read(tx: Transaction, statement: Sql): Promise<Candidate[]> {
     isCancelled: Number(row.cancel) === 1,
     crashes: Number(row.crashes),
     begunInWindow: Number(row.used),
-  }))
+  }
 }
 
-/** Counts the sagas of a definition that are in the memory of any runner. */
+/** Counts the sagas of a definition that any runner holds. */
 export async function readUsage(tx: Transaction, { name, options }: AnySaga): Promise<Usage> {
-  const rows = await tx.query<{ flow_key: string; n: unknown }>(
-    sql`select flow_key, count(*) as n from ${tx.store.table('saga')}
-      where name = ${name} and flow_key is not null and held_epoch is not null group by flow_key`,
+  const held = selectHeldSagas(tx.store, sql`coalesce(saga_key, '') as saga_key`, sql`name = ${name}`)
+  const rows = await tx.query<{ saga_key: string; n: unknown }>(
+    sql`select saga_key, count(*) as n from (${held}) as held group by saga_key`,
   )
-  return { ...options, held: new Map(rows.map(({ flow_key, n }) => [flow_key, Number(n)])) }
+  return { ...options, held: new Map(rows.map(({ saga_key, n }) => [saga_key, Number(n)])) }
 }

@@ -120,7 +120,7 @@ async function advance(store: Store, saga: AnySaga, due: ScheduleRow, stored: St
     ? await prepareStart(store, saga, tick, { id, priority: TICK_PRIORITY })
     : await startOf(store, saga, id, stored)
   const lastTickMs = isRequested ? due.lastTickMs : tick.getTime()
-  const row: ScheduleRow = { ...due, lastTickMs, requestedAtMs: null, run: { id, state: 'running' } }
+  const row: ScheduleRow = { ...due, lastTickMs, requestedAtMs: null, run: { id, state: 'queued' } }
   return { row, nextAtMs: nextAtMsOf(row), start }
 }
 

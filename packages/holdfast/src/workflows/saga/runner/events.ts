@@ -1,5 +1,6 @@
 /** The statements with which a runner collects the events of its kinds. */
 
+import { hiddenLimit, unindexed } from '../../../store/sql/planner.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import { kindsAs } from '../journal/columns.ts'
@@ -8,7 +9,8 @@ import { CANCEL, type Signal, type SignalRow, selectSignals, toSignal } from '..
 
 /**
  * Returns the SQL after WHERE for the unread events of the kind `g.kind`, oldest first. An event is for the holder of
- * its saga, or for any runner if the saga is parked.
+ * its saga, or for any runner if the saga is parked. With `=` instead of BETWEEN, the planner could drop `unread_in` from the
+ * order, and choose another index.
  */
 export function unreadFor({ table }: Store, owner: string): Sql {
   return sql`unread_in between g.kind and g.kind
@@ -22,7 +24,7 @@ export const EVENTS_MAX = 200
 export async function readEvents(store: Store, kinds: readonly string[], owner: string): Promise<Signal[]> {
   const { dialect, table } = store
   const given = kindsAs(dialect, kinds)
-  const oldest = sql`${unreadFor(store, owner)} limit (select ${sql.raw(`${EVENTS_MAX}`)})`
+  const oldest = sql`${unreadFor(store, owner)} ${hiddenLimit(EVENTS_MAX)}`
   const heads = dialect.lateral
     ? sql`${given} cross join lateral (${selectSignals(store, oldest)}) as e`
     : sql`${given} cross join ${table('saga_signal')} as e on e.number in (select number from ${table('saga_signal')} where ${oldest})`
@@ -58,7 +60,8 @@ export function markRead(
   // A restored store may have lost that a saga is held.
   const mark = (woken: readonly Signal[]) =>
     sql`update ${table('saga_signal')} as e set unread_in = null
-      where ${among('number', all, 'number')} and ${among('incarnation', all, 'incarnation')} and ${isRead} and coalesce(unread_in, '') <> ''
+      where ${among('number', all, 'number')} and ${among('incarnation', all, 'incarnation')} and ${isRead} 
+      and ${unindexed(sql`unread_in is not null`)}
       and (${among('incarnation', woken, 'incarnation')} or (select s.incarnation = e.incarnation and s.ended_at_ms is null
         and (s.held_epoch is null or s.holder <> ${owner} or s.held_epoch <> ${leaseEpoch} or not (${among('incarnation', delivered, 'incarnation')}))
         from ${table('saga')} as s where s.id = e.saga_id) is not true)`
@@ -77,7 +80,7 @@ export function markRead(
             due_at_ms = case when (${isWoken}) and coalesce(due_at_ms > ${dialect.nowMs}, true) then ${dialect.nowMs} else due_at_ms end,
             epoch = ${dialect.greatest}(epoch, 1),
             cancel = case when ${isCancelled} then 1 else cancel end
-          where id in (select id from ${table('saga')} where ${among('id', others, 'sagaId')} and coalesce(held_epoch, ended_at_ms) is null
+          where id in (select id from ${table('saga')} where ${among('id', others, 'sagaId')} and ${unindexed(sql`held_epoch is null and ended_at_ms is null`)}
             ${dialect.forUpdate({ skipLocked: dialect.skipLocked })})
           returning incarnation`,
       )

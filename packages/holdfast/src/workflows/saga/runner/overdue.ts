@@ -1,22 +1,25 @@
+import { byIndex } from '../../../store/sql/by-index.ts'
+import { constantLimit, evaluatedOnce } from '../../../store/sql/planner.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
-import { AWAITS_ITS_TURN } from '../journal/debounce.ts'
 import { isPastNoReturn } from '../journal/signals.ts'
+import { inIndex } from '../journal/tables.ts'
 
 const BATCH = 1_000
 
-/** An SQL condition that is true if the saga with the alias `s` has timed out before its pivot. */
-export function isOverdue(store: Store): Sql {
-  return sql`deadline_at_ms <= (select ${store.dialect.nowMs}) and not ${AWAITS_ITS_TURN} and not ${isPastNoReturn(store, sql`s`)}`
+/** Returns the SQL after FROM for the waiting sagas of one kind that have timed out before their pivot, as `s`. */
+export function overdueFrom(store: Store, name: string): Sql {
+  return sql`${store.table('saga')} as s where name = ${name} and ${inIndex('deadline')}
+    and deadline_at_ms <= ${evaluatedOnce(store.dialect.nowMs)} and not ${isPastNoReturn(store, sql`s`)}`
 }
 
-/** Lets the waiting sagas that have timed out bypass their limits, as cancelled ones do. Skips locked rows. */
-export async function markOverdue(store: Store, names: readonly string[]): Promise<void> {
+/** Lets the overdue sagas bypass their limits, as cancelled ones do. Skips locked rows. */
+export async function markOverdue(store: Store, name: string): Promise<void> {
   const { dialect, table } = store
+  const overdue = sql`select id from ${overdueFrom(store, name)}
+    order by deadline_at_ms ${constantLimit(BATCH)}${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`
   await store.autocommitExecute(
-    sql`update ${table('saga')} set cancel = 1 where id in (select id from ${table('saga')} as s
-      where ${dialect.isOneOf(sql`name`, 'text', names)} and poll_at_ms is not null and cancel = 0 and ${isOverdue(store)}
-      limit ${BATCH}${dialect.forUpdate({ skipLocked: dialect.skipLocked })})`,
+    byIndex(sql`update ${table('saga')} set cancel = 1 where id in (${overdue})`),
     { urgent: true },
   )
 }

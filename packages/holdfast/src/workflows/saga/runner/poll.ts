@@ -1,11 +1,13 @@
 /** The one statement with which a runner looks for work of all its kinds. */
+
 import { isLeased } from '../../../primitives/lease/heartbeat.ts'
+import { constantLimit, hiddenLimit } from '../../../store/sql/planner.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import { isKindPaused } from '../journal/can-run.ts'
 import { kindsAs } from '../journal/columns.ts'
 import { RUNNERS } from '../journal/holders.ts'
-import { IS_ARMED } from '../journal/tables.ts'
+import { IS_ARMED, inIndex } from '../journal/tables.ts'
 import { unreadFor } from './events.ts'
 
 /** Selects the work of one runner. */
@@ -24,6 +26,8 @@ interface Poll extends Wanted {
 export interface DueKind {
   readonly name: string
   readonly count: number
+  /** The due time of the first saga. A claim need not look before it; the next poll finds a saga that arrives there. */
+  readonly sinceMs: number
   /** The most crashes of a counted saga. Sagas that a crash has interrupted are counted first. */
   readonly crashes: number
 }
@@ -57,10 +61,11 @@ interface PollRow
 
 export async function pollKinds(store: Store, poll: Poll): Promise<PollResult> {
   const { dialect, table } = store
+  // Starting at the first due saga skips the dead rows that an open snapshot keeps before it.
+  const due = sql`select crashes from ${table('saga')} where name = found.kind and ${inIndex('poll')}
+    and poll_at_ms between found.due_at_ms and now_ms order by poll_at_ms ${hiddenLimit(poll.maxCount)}`
   const ofDue = (aggregate: Sql) =>
-    sql`case when due_at_ms <= now_ms and is_paused = 0 then (select ${aggregate} from (select * from (select crashes from ${table('saga')}
-      where name = found.kind and poll_at_ms <= now_ms and urgency >= 0
-      order by poll_at_ms limit (select cast(${poll.maxCount} as integer))) as heads limit ${sql.raw(String(COUNT_MAX))}) as counted) end`
+    sql`case when due_at_ms <= now_ms and is_paused = 0 then (select ${aggregate} from (select * from (${due}) as heads ${constantLimit(COUNT_MAX)}) as counted) end`
   const rows = await store.read<PollRow>(
     sql`with fleet as materialized (select ${dialect.nowMs} as now_ms,
         (select count(*) from ${table('lease')} as l where scope = ${RUNNERS} and until_ms > 0 and l.name <> ${poll.owner}
@@ -80,7 +85,12 @@ export async function pollKinds(store: Store, poll: Poll): Promise<PollResult> {
     ticking: ticks.filter(({ inMs }) => inMs <= 0).map(({ kind }) => kind),
     tickInMs: Math.min(...ticks.map(({ inMs }) => (inMs > 0 ? inMs : Infinity))),
     due: active
-      .map((row) => ({ name: row.kind, count: Number(row.due), crashes: Number(row.crashes) }))
+      .map((row) => ({
+        name: row.kind,
+        count: Number(row.due),
+        sinceMs: Number(row.due_at_ms),
+        crashes: Number(row.crashes),
+      }))
       .filter(({ count }) => count > 0),
     unread: active.filter(({ unread }) => unread !== null).map(({ kind }) => kind),
     requested: kinds.filter(({ requested }) => requested !== null).map(({ kind }) => kind),
@@ -97,14 +107,14 @@ export async function pollKinds(store: Store, poll: Poll): Promise<PollResult> {
   }
 }
 
-/** Bounds `maxCount`. As a constant in the statement, it also bounds the planner's estimate. */
+/** Bounds `maxCount`. */
 export const COUNT_MAX = 200
 
 /** A table expression with the first waiting saga, tick, unread event and requested start of each kind. */
 export function firstWork(store: Store, { kinds, owner, declared }: Wanted): Sql {
   const { dialect, table } = store
   return sql`(select g.kind,
-      (select poll_at_ms from ${table('saga')} where name = g.kind and poll_at_ms is not null and urgency >= 0 order by poll_at_ms limit 1) as due_at_ms,
+      (select poll_at_ms from ${table('saga')} where name = g.kind and ${inIndex('poll')} order by poll_at_ms limit 1) as due_at_ms,
       (select next_at_ms from ${table('saga_schedule')} where saga_name = g.kind and ${IS_ARMED}
         and (is_declared = 0 or ${dialect.isOneOf(sql`name`, 'text', declared)}) order by next_at_ms limit 1) as tick_at_ms,
       (select number from ${table('saga_signal')} where ${unreadFor(store, owner)} limit 1) as unread,

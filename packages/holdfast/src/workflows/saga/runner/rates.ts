@@ -11,7 +11,7 @@ type Rate = NonNullable<ResolvedSagaOptions['rate']>
 export function begunInWindow(store: Store, name: string, rate: Rate | undefined, key: Sql): Sql {
   if (rate === undefined) return sql`0`
   return sql`coalesce((select f.used from ${store.table('saga_rate_window')} as f
-    where f.flow_key = ${`${name}\n`} || coalesce(${key}, '') and ${isCurrent(store, rate)}), 0)`
+    where f.rate_key = ${`${name}\n`} || coalesce(${key}, '') and ${isCurrent(store, rate)}), 0)`
 }
 
 /** Counts new sagas towards their rate. `keys` has one entry per saga. */
@@ -24,14 +24,14 @@ export async function countBegun(
   const { dialect, table } = tx.store
   const rows = dialect.rowsAs(
     'g',
-    [{ name: 'flow_key', type: 'text' }],
+    [{ name: 'rate_key', type: 'text' }],
     keys.map((key) => [`${name}\n${key}`]),
   )
   const current = isCurrent(tx.store, rate)
   await tx.execute(
-    sql`insert into ${table('saga_rate_window')} as f (flow_key, window_at_ms, window_ms, used)
-      select g.flow_key, ${dialect.nowMs}, cast(${Math.ceil(rate.perMs)} as bigint), count(*) from ${rows} where 1 = 1 group by g.flow_key
-      on conflict (flow_key) do update set window_ms = excluded.window_ms, (window_at_ms, used) = (select
+    sql`insert into ${table('saga_rate_window')} as f (rate_key, window_at_ms, window_ms, used)
+      select g.rate_key, ${dialect.nowMs}, cast(${Math.ceil(rate.perMs)} as bigint), count(*) from ${rows} where 1 = 1 group by g.rate_key
+      on conflict (rate_key) do update set window_ms = excluded.window_ms, (window_at_ms, used) = (select
         case when is_current then f.window_at_ms else excluded.window_at_ms end,
         case when is_current then f.used else 0 end + excluded.used from (select ${current} as is_current) as w)`,
   )
@@ -44,7 +44,7 @@ function isCurrent({ dialect }: Store, { perMs }: Rate): Sql {
 
 export const windowExpiry: Expiry = {
   table: 'saga_rate_window',
-  key: 'flow_key',
+  key: 'rate_key',
   order: 'window_at_ms + window_ms',
   afterMs: 0,
 }

@@ -1,37 +1,63 @@
 /** Finds and releases sagas that are marked as held, although no runner has them in memory. */
 import { fromHeartbeat, isLeased, unlockedHeartbeats } from '../../../primitives/lease/heartbeat.ts'
-import { sql } from '../../../store/sql/sql.ts'
+import { unindexed } from '../../../store/sql/planner.ts'
+import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import { markUnknown } from '../journal/call-statements.ts'
 import { columns } from '../journal/columns.ts'
-import { type Holder, leaseOf, RUNNERS } from '../journal/holders.ts'
-import { IS_HELD } from '../journal/tables.ts'
+import { type Holder, leaseOf, RUNNERS, selectHeldSagas } from '../journal/holders.ts'
 import { setWoken, wakeRunner } from '../journal/wake-runners.ts'
 
+interface Sweep {
+  readonly hasExpiredRunner: boolean
+  /** If true, the sagas of other runners stay held, because those may be alive. */
+  readonly isAfterOutage: boolean
+  /** If false, the runner itself is to blame for the loss of its former lease. */
+  readonly wasLostInOutage: boolean
+  isInMemory(id: string): boolean
+}
+
 /**
- * Releases the sagas of dead runners, and those that this runner has dropped from memory. Returns their number.
+ * Releases the sagas of dead runners, and those that this runner has dropped from memory. Returns their number, and the sagas
+ * that an outage has taken from this runner. It must claim those again, because their attempts may still run in its process.
+ *
  * Reads the store before checking memory. In the opposite order, a newly started saga could be released by mistake.
  */
 export async function sweep(
   store: Store,
   holder: Holder,
-  { hasExpiredRunner, isInMemory }: { readonly hasExpiredRunner: boolean; isInMemory(id: string): boolean },
-): Promise<number> {
+  seen: Sweep,
+): Promise<{ released: number; own: string[] }> {
   const held = await readHeld(store, holder)
-  const dropped = held.filter(({ id, is_own }) => Number(is_own) === 1 && !isInMemory(id)).map(({ id }) => id)
-  const released = await release(store, holder, dropped)
-  const orphans = held.filter(({ is_own }) => Number(is_own) === 0)
-  const [ids, owners] = [orphans.map(({ id }) => id), orphans.map((row) => row.holder)]
-  if (hasExpiredRunner || orphans.length > 0) await revoke(store, owners)
-  return released + (await release(store, undefined, ids))
+  const dropped = held.filter((row) => row.holder === holder.owner && !seen.isInMemory(row.id))
+  const own = dropped.filter((row) => seen.wasLostInOutage && Number(row.is_former) === 1).map(({ id }) => id)
+  const ids = dropped.map(({ id }) => id).filter((id) => !own.includes(id))
+  let released = await release(store, holder, ids, seen.isAfterOutage ? 'outage' : 'crash')
+  if (seen.isAfterOutage) return { released, own }
+  const orphans = held.filter((row) => row.holder !== holder.owner)
+  if (seen.hasExpiredRunner || orphans.length > 0)
+    await revoke(
+      store,
+      orphans.map((row) => row.holder),
+    )
+  released += await release(
+    store,
+    undefined,
+    orphans.map(({ id }) => id),
+    'crash',
+  )
+  return { released, own }
 }
 
 /** Returns the sagas that the store lists for this runner, or for a runner without a live lease. */
 function readHeld(store: Store, { owner, leaseEpoch }: Holder) {
-  const isOwn = sql`holder = ${owner} and held_epoch = ${leaseEpoch}`
-  return store.read<{ id: string; holder: string; is_own: number }>(
-    sql`select id, holder, case when ${isOwn} then 1 else 0 end as is_own from ${store.table('saga')} where (${IS_HELD} or (held_epoch is not null and ended_at_ms is not null))
-      and (${isOwn} or (holder, held_epoch) not in (select name, epoch from ${store.table('lease')} where scope = ${RUNNERS} and ${isLeased(store)}))`,
+  const live = sql`select name from ${store.table('lease')} where scope = ${RUNNERS} and ${isLeased(store)}`
+  return store.read<{ id: string; holder: string; is_former: unknown }>(
+    selectHeldSagas(
+      store,
+      sql`id, holder, case when held_epoch <> ${leaseEpoch} and ended_at_ms is null then 1 else 0 end as is_former`,
+      sql`(holder = ${owner} or holder not in (${live}))`,
+    ),
   )
 }
 
@@ -52,54 +78,70 @@ async function revoke(store: Store, owners: readonly string[]): Promise<void> {
     await store.autocommitExecute(statement, { urgent: true })
 }
 
+/** An orderly stop, with the step that it has aborted in each saga. */
+interface Stop {
+  readonly steps: ReadonlyMap<string, string | null>
+  readonly signal: AbortSignal
+}
+
 /**
  * Makes sagas available for loading again after their runner has crashed or dropped them. Marks the outcome
- * of their unfinished calls as unknown. Without `own`, releases only sagas whose lease was revoked.
- *
- * An orderly stop passes `stop`, with the step that it has aborted in each saga. That counts as no crash.
+ * of their unfinished calls as unknown. Without `own`, releases only sagas whose lease was revoked. A saga that has
+ * ended only stops counting towards its limits.
  */
 export async function release(
   store: Store,
   own: Holder | undefined,
   ids: readonly string[],
-  stop?: { readonly steps: ReadonlyMap<string, string | null>; readonly signal: AbortSignal },
+  after: 'crash' | 'outage' | Stop,
 ): Promise<number> {
   if (ids.length === 0) return 0
   const { dialect, table } = store
-  const count =
-    stop === undefined
-      ? sql`crashes = crashes + 1`
-      : sql`interruptions = interruptions + 1,
-          interrupted_step = (select g.step from ${dialect.rowsAs('g', columns('saga_id step'), [...stop.steps])} where g.saga_id = s.id)`
+  const among = (rows: readonly { id: string }[]) =>
+    dialect.isOneOf(
+      sql`id`,
+      'text',
+      rows.map(({ id }) => id),
+    )
+  // A holder that has a lease again takes its sagas back itself.
+  const isLost = own
+    ? sql`holder = ${own.owner} and held_epoch <= ${own.leaseEpoch}`
+    : sql`(select l.epoch > s.held_epoch and not ${isLeased(store)} from ${leaseOf(store, sql`s.holder`)}) is not false`
   return store.transaction(
     async (tx) => {
-      const isLost = own
-        ? sql`holder = ${own.owner} and held_epoch = ${own.leaseEpoch}`
-        : sql`(select l.epoch > s.held_epoch from ${leaseOf(store, sql`s.holder`)}) is not false`
       // Lock first. In one statement, the lease of a newer holder could be missing from the snapshot.
-      const lock = sql`select id from ${table('saga')} where ${dialect.isOneOf(sql`id`, 'text', ids)}${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`
-      const locked = (await tx.query<{ id: string }>(lock)).map(({ id }) => id)
-      const found = await tx.query<{ id: string; name: string; incarnation: unknown; ended_at_ms: unknown }>(
-        sql`select id, name, incarnation, ended_at_ms from ${table('saga')} as s where ${dialect.isOneOf(sql`id`, 'text', locked)} and held_epoch + 0 is not null and ${isLost}`,
+      const locked = await tx.query<{ id: string }>(
+        sql`select id from ${table('saga')} where ${dialect.isOneOf(sql`id`, 'text', ids)}${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`,
       )
-      for (const name of new Set(found.map((row) => row.name))) tx.afterCommit(() => wakeRunner(store, name))
-      const ended = found.filter((row) => row.ended_at_ms !== null).map(({ id }) => id)
+      const rows = await tx.query<{ id: string; name: string; incarnation: unknown; ended_at_ms: unknown }>(
+        sql`select id, name, incarnation, ended_at_ms from ${table('saga')} as s
+          where ${among(locked)} and ${unindexed(sql`held_epoch is not null`)} and ${isLost}`,
+      )
+      for (const name of new Set(rows.map((row) => row.name))) tx.afterCommit(() => wakeRunner(store, name))
+      const [ended, open] = [
+        rows.filter((row) => row.ended_at_ms !== null),
+        rows.filter((row) => row.ended_at_ms === null),
+      ]
       if (ended.length > 0)
-        await tx.execute(
-          sql`update ${table('saga')} set held_epoch = null where ${dialect.isOneOf(sql`id`, 'text', ended)}`,
-        )
-      const rows = found.filter((row) => row.ended_at_ms === null)
-      if (rows.length === 0) return ended.length
-      const incarnations = rows.map((row) => Number(row.incarnation))
-      await markUnknown(tx, incarnations)
-      return tx.execute(
-        sql`update ${table('saga')} as s set held_epoch = null, epoch = epoch + 1, ${setWoken(tx.store)}, mismatched_at_ms = null, ${count} where ${dialect.isOneOf(
-          sql.ident('id'),
-          'text',
-          rows.map((row) => row.id),
-        )}`,
+        await tx.execute(sql`update ${table('saga')} set held_epoch = null where ${among(ended)}`)
+      if (open.length === 0) return ended.length
+      await markUnknown(
+        tx,
+        open.map((row) => Number(row.incarnation)),
       )
+      await tx.execute(
+        sql`update ${table('saga')} as s set held_epoch = null, epoch = epoch + 1, ${setWoken(store)}, mismatched_at_ms = null${countOf(store, after)}
+          where ${among(open)}`,
+      )
+      return rows.length
     },
-    { isolation: 'read-committed', urgent: true, ...(stop && { signal: stop.signal }) },
+    { isolation: 'read-committed', urgent: true, ...(typeof after === 'object' && { signal: after.signal }) },
   )
+}
+
+/** Returns the assignments that count the interruption. An outage of the store says nothing about the saga. */
+function countOf({ dialect }: Store, after: 'crash' | 'outage' | Stop): Sql {
+  if (typeof after === 'string') return after === 'crash' ? sql`, crashes = crashes + 1` : sql``
+  return sql`, interruptions = interruptions + 1,
+    interrupted_step = (select g.step from ${dialect.rowsAs('g', columns('saga_id step'), [...after.steps])} where g.saga_id = s.id)`
 }

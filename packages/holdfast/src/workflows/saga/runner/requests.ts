@@ -17,11 +17,11 @@ export async function runRefusedStart(run: SagaRun, saga: AnySaga, refused: Refu
     throw new HoldfastError('SAGA_ID_TAKEN', { sagaId: refused.takenId, reason })
   }
   const { store } = run.env
-  const { input, inputHash, key, flowKey } = await checkRequest(store, saga, refused)
+  const { input, inputHash, key } = await checkRequest(store, saga, refused)
   if (run.over) return never()
   run.addStatement((tx) =>
     tx.execute(sql`update ${store.table('saga')}
-      set input = ${input}, input_hash = ${inputHash}, saga_key = ${key}, flow_key = ${flowKey}, begun = 0
+      set input = ${input}, input_hash = ${inputHash}, saga_key = ${key}, begun = 0
       where id = ${run.id}`),
   )
   await run.park(Math.max(run.env.nowMs(), run.row.startedAtMs + (refused.options.delayMs ?? 0)))

@@ -5,7 +5,9 @@ import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../../store/store.ts'
 import type { AnySaga } from '../definition.ts'
 import { barrierStoresOf } from '../execution/barriers.ts'
-import { RETENTION, SAGA_EXPIRES } from '../journal/tables.ts'
+import { columns } from '../journal/columns.ts'
+import { hasEnded, SAGA_STATES } from '../journal/states.ts'
+import { inIndex, RETENTION, SAGA_EXPIRES } from '../journal/tables.ts'
 
 export const sagaExpiry: Expiry = {
   table: 'saga',
@@ -61,15 +63,14 @@ export function createBarrierCleanup(store: Store, sagas: readonly AnySaga[]): P
 }
 
 async function readOldestAgeMs(store: Store): Promise<number> {
-  // Walks the index `saga_status`, with one lookup per status and name.
-  const next = (column: string, where: Sql) =>
-    sql`(select ${sql.ident(column)} from ${store.table('saga')} where status is not null and ${where} order by ${sql.ident(column)} limit 1)`
+  // Walks the index `saga_state`, with one lookup per state and name.
+  const first = (column: string, where: Sql) =>
+    sql`(select ${sql.ident(column)} from ${store.table('saga')} where state = g.state and ${where} order by ${sql.ident(column)} limit 1)`
+  const unfinished = SAGA_STATES.filter((state) => !hasEnded(state)).map((state) => [state])
   const [oldest] = await store.read<{ age_ms: unknown }>(
-    sql`with recursive statuses as (select ${next('status', sql`1 = 1`)} as status
-        union all select ${next('status', sql`status > g.status`)} from statuses as g where g.status is not null),
-      names as (select g.status, ${next('name', sql`status = g.status`)} as name from statuses as g where g.status like '%/%'
-        union all select g.status, ${next('name', sql`status = g.status and name > g.name`)} from names as g where g.name is not null)
-      select ${store.dialect.nowMs} - min(${next('started_at_ms', sql`status = g.status and name = g.name`)}) as age_ms from names as g`,
+    sql`with recursive names as (select g.state, ${first('name', inIndex('state'))} as name from ${store.dialect.rowsAs('g', columns('state'), unfinished)}
+        union all select g.state, ${first('name', sql`name > g.name`)} from names as g where g.name is not null)
+      select ${store.dialect.nowMs} - min(${first('started_at_ms', sql`name = g.name`)}) as age_ms from names as g`,
   )
   return Math.max(0, Number(oldest?.age_ms ?? 0))
 }

@@ -1,4 +1,4 @@
-import type { AnySaga } from '../definition.ts'
+import type { AnySaga, ResolvedSagaOptions } from '../definition.ts'
 
 /**
  * Shares the slots of one runner among the kinds of sagas.
@@ -72,14 +72,22 @@ export class SlotShares {
 
 const SLOTS_PER_KIND = 10
 
-/** Gives each kind the default number of slots, unless the application has set a larger limit for the kind or the worker. */
+/** The limits of one kind in one worker. Operators read them from `saga_runner`. */
+export interface Limits extends Pick<ResolvedSagaOptions, 'concurrency' | 'concurrencyPerKey' | 'rate'> {
+  readonly concurrencyPerWorker: number
+}
+
+/** A kind has the default number of slots, unless the application has set a larger limit for it or for the worker. */
+export function limitsOf({ options }: AnySaga, ofWorker: number | undefined): Limits {
+  const { concurrency, concurrencyPerKey, rate } = options
+  const {
+    concurrencyPerWorker = Math.max(SLOTS_PER_KIND, concurrency ?? 0, concurrencyPerKey ?? 0, ofWorker ?? 0),
+  } = options
+  return { concurrency, concurrencyPerKey, concurrencyPerWorker, rate }
+}
+
 export function sharesOf(sagas: readonly AnySaga[], ofWorker: number | undefined): SlotShares {
-  const limits = new Map(
-    sagas.map(({ name, options: { concurrencyPerWorker, concurrency = 0, concurrencyPerKey = 0 } }) => [
-      name,
-      concurrencyPerWorker ?? Math.max(SLOTS_PER_KIND, concurrency, concurrencyPerKey, ofWorker ?? 0),
-    ]),
-  )
+  const limits = new Map(sagas.map((saga) => [saga.name, limitsOf(saga, ofWorker).concurrencyPerWorker]))
   return new SlotShares(ofWorker ?? [...limits.values()].reduce((sum, limit) => sum + limit, 0), limits)
 }
 

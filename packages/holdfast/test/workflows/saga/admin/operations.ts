@@ -6,7 +6,7 @@ import type { Store } from '../../../../src/store/store.ts'
 import { actOnSaga, type OperatorRequest } from '../../../../src/workflows/saga/admin/operator-actions.ts'
 import { sagaHandle } from '../../../../src/workflows/saga/handle.ts'
 import { readCalls } from '../../../../src/workflows/saga/journal/call-statements.ts'
-import type { SagaState } from '../../../../src/workflows/saga/journal/rows.ts'
+import type { SagaState } from '../../../../src/workflows/saga/journal/states.ts'
 import { adminOf } from '../../../admin/on-store.ts'
 
 export function sagaOperations(store: Store) {

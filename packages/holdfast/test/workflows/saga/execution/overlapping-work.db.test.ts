@@ -84,8 +84,8 @@ describe.each(inThisRun(stores))('overlapping work on $name', ({ open }) => {
     const parent = saga('parent', (s) => s.child('c', child, 'ada'))
     await using _runner = await startRunner(store, [child, parent])
     await parent.run(store, undefined)
-    expect(await store.read(sql`select flow_key from holdfast_saga where name = 'child'`)).toEqual([
-      { flow_key: 'ada' },
+    expect(await store.read(sql`select saga_key from holdfast_saga where name = 'child'`)).toEqual([
+      { saga_key: 'ada' },
     ])
   })
 

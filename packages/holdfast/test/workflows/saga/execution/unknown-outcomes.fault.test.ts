@@ -64,9 +64,7 @@ describe.each(stores)('unknown outcomes on $name', ({ open }) => {
     await begun.promise
     await first.stop({ drainTimeoutMs: 0 })
     const second = await startRunner(store, [code('renamed')])
-    await until(
-      async () => (await store.read("select 1 from holdfast_saga where status = 'running/code'")).length,
-    )
+    await until(async () => (await store.read("select 1 from holdfast_saga where waits_for = 'code'")).length)
     await second.stop()
     await code('reserve').get(store, 'p').cancel()
     await using _third = await startRunner(store, [code('reserve')])

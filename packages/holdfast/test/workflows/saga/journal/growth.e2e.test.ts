@@ -51,7 +51,7 @@ describe.each(stores)('costs on $name', ({ open }) => {
     const { store } = opened
     const job = saga('job', async () => 'done')
     const handle = await job.start(store, undefined)
-    await store.execute(sql`update holdfast_saga set flow_key = ''`)
+    await store.execute(sql`update holdfast_saga set saga_key = ''`)
     await using _runner = await startRunner(store, [job])
     expect(await handle.result()).toBe('done')
   })

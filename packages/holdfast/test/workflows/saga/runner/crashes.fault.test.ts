@@ -29,7 +29,7 @@ describe.each(SETUPS)('a killed worker on $name', ({ kind, isKysely }) => {
         for (const { id, fails } of trips) await trip.start(tx, { fails }, { id })
       })
       expect(await world.launch({ failpoint }).exited).toMatchObject({ signal: 'SIGKILL' })
-      expect((await admin.sagas({ filter: { waitsFor: 'step' } }))?.items.length).toBeGreaterThan(0)
+      expect((await admin.sagas({ filter: { state: 'running' } }))?.items.length).toBeGreaterThan(0)
       await endLeases(hf)
       await Promise.all([world.startWorker(trip), world.startWorker(trip)])
       for (const { id, fails } of trips) {

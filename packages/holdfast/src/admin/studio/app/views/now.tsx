@@ -46,7 +46,7 @@ const TILES: readonly {
     figure: 'retrying',
     title: 'Retrying sagas',
     meaning: 'Still running, but a call is failing',
-    link: href('sagas', { waitsFor: 'retry' }),
+    link: href('sagas', { state: 'retrying' }),
     tone: 'warn',
   },
   {

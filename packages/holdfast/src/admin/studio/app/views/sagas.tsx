@@ -1,13 +1,13 @@
+import { isForward } from '../../../../workflows/saga/journal/states.ts'
 import type {
   Groups,
   SagaAction,
   SagaGroup,
   SagaSelection,
-  SagaStateName,
+  SagaState,
   SagaSummary,
   SagaWait,
 } from '../../../api/model.ts'
-import { isWaitingJob } from '../../../api/waiting-job.ts'
 import { Bulk } from '../actions/bulk.tsx'
 import { amount, duration, sum } from '../format.ts'
 import { Badge, Heading, Time, type Tone } from '../parts/basics.tsx'
@@ -18,9 +18,13 @@ import { Pager, type Selection, Table } from '../parts/table.tsx'
 import { href, type Params, queryOf } from '../route.ts'
 import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
 
-const STATES: Record<SagaStateName, { title: string; tone: Tone; actions: readonly SagaAction[] }> = {
+const STATES: Record<SagaState, { title: string; tone: Tone; actions: readonly SagaAction[] }> = {
   stuck: { title: 'Stuck', tone: 'bad', actions: ['sagas.retry', 'sagas.skip', 'sagas.compensate'] },
+  scheduled: { title: 'Scheduled', tone: 'plain', actions: ['sagas.signal', 'sagas.cancel'] },
+  queued: { title: 'Queued', tone: 'plain', actions: ['sagas.signal', 'sagas.cancel'] },
   running: { title: 'Running', tone: 'busy', actions: ['sagas.signal', 'sagas.cancel'] },
+  retrying: { title: 'Retrying', tone: 'warn', actions: ['sagas.retry', 'sagas.cancel'] },
+  waiting: { title: 'Waiting', tone: 'plain', actions: ['sagas.signal', 'sagas.cancel'] },
   compensating: { title: 'Compensating', tone: 'warn', actions: [] },
   completed: { title: 'Completed', tone: 'good', actions: ['sagas.purge'] },
   failed: { title: 'Failed', tone: 'plain', actions: ['sagas.purge'] },
@@ -29,26 +33,20 @@ const STATES: Record<SagaStateName, { title: string; tone: Tone; actions: readon
 
 /** The label of each reason for waiting, most urgent first. */
 export const WAITS: Record<SagaWait, string> = {
-  operator: 'an operator',
   retry: 'a retry',
-  runner: 'a worker',
   code: 'matching code',
   reply: 'a reply',
   signal: 'a signal',
   child: 'a child saga',
-  queue: 'a free place',
   timer: 'a timer',
-  step: 'a running step',
 }
 
-type SagaStatusFields = Pick<SagaSummary, 'state' | 'waitsFor'> &
-  Partial<Pick<SagaSummary, 'cause' | 'isJob'>>
+type SagaStatusFields = Pick<SagaSummary, 'state'> & Partial<Pick<SagaSummary, 'cause'>>
 
 export function statusOf(saga: SagaStatusFields): { title: string; tone: Tone } {
-  const { state, waitsFor, cause } = saga
+  const { state, cause } = saga
   if (state === 'failed' && cause) return { title: 'Failed', tone: 'bad' }
-  if (isWaitingJob(saga)) return { title: 'Waiting', tone: 'plain' }
-  return state === 'running' && waitsFor === 'retry' ? { title: 'Retrying', tone: 'warn' } : STATES[state]
+  return STATES[state]
 }
 
 export function SagasScreen({ params }: { params: Params }) {
@@ -119,16 +117,15 @@ function nounOf([first]: readonly SagaSummary[], { name }: Params): string {
 
 function actionsFor(sagas: readonly SagaSummary[]): SagaAction[] {
   const shown = Object.entries(STATES).filter(([state]) => sagas.some((saga) => saga.state === state))
-  const maySignal = sagas.some(({ state, waitsFor }) => state === 'running' && waitsFor !== 'reply')
+  const maySignal = sagas.some(({ state, waitsFor }) => isForward(state) && waitsFor !== 'reply')
   const retry: SagaAction[] = sagas.some(({ cause }) => cause !== null) ? ['sagas.retry'] : []
   const offered = new Set([...retry, ...shown.flatMap(([, { actions }]) => actions)])
   return [...offered].filter((action) => action !== 'sagas.signal' || maySignal)
 }
 
 export function SagaGroups({ groups, hasMore }: Groups<SagaGroup>) {
-  const urgency = ({ waitsFor }: SagaGroup) => Object.keys(WAITS).indexOf(waitsFor ?? '')
-  const hrefOf = ({ name, state, waitsFor }: SagaGroup) =>
-    href('sagas', { name, state, waitsFor: waitsFor ?? undefined })
+  const urgency = ({ state }: SagaGroup) => Object.keys(STATES).indexOf(state)
+  const hrefOf = ({ name, state }: SagaGroup) => href('sagas', { name, state })
   return (
     <div class="groups">
       <Table
@@ -139,7 +136,6 @@ export function SagaGroups({ groups, hasMore }: Groups<SagaGroup>) {
         columns={[
           { title: 'Name', kind: 'text', cell: ({ name }) => name },
           { title: 'State', cell: (group) => <StatusBadge {...group} /> },
-          { title: 'Waits for', cell: ({ waitsFor }) => waitsFor && WAITS[waitsFor] },
           { title: 'Count', kind: 'number', cell: ({ count }) => <ShareBar count={count} among={groups} /> },
           { title: 'Oldest', kind: 'number', cell: ({ oldestAgeMs }) => duration(oldestAgeMs) },
         ]}

@@ -1,0 +1,35 @@
+/**
+ * Limits how long a transaction may be idle on PostgreSQL, so that a frozen or vanished process cannot keep its locks.
+ * By default, the server would wait for TCP keepalive, which takes two hours.
+ *
+ * - A transaction of Holdfast may hold locks that every worker needs. It gets no longer than the shortest lease.
+ * - A callback of the application may compute or wait until its time limit. Only work that needs its rows waits for it.
+ * - A stricter setting of the role or the server stays in force. schema-check.ts reads it.
+ */
+import { type Sql, sql } from '../sql/sql.ts'
+import type { Store } from '../store.ts'
+
+const SETTING = 'idle_in_transaction_session_timeout'
+const OWN_MS = 5_000
+/** Lets the client's own timeout come first, because its error is clearer. */
+const MARGIN_MS = 1_000
+const SETTING_MAX_MS = 2 ** 31 - 1
+
+/** Selects the limit of sessions that Holdfast has not changed, in milliseconds. It is 0 if there is none. */
+export const SESSION_IDLE_LIMIT = `(select reset_val from pg_catalog.pg_settings where name = '${SETTING}')`
+
+/** Pass the time limit of the callback if the transaction runs one. */
+export function idleLimitMs({ schemaCheck }: Store, callbackMs?: number): number {
+  const wantedMs = callbackMs === undefined ? OWN_MS : Math.ceil(callbackMs) + MARGIN_MS
+  return Math.min(wantedMs, schemaCheck.sessionIdleLimitMs || SETTING_MAX_MS)
+}
+
+/** Returns a statement that takes no snapshot, so the application can still begin with LOCK TABLE or SET TRANSACTION. */
+export function setIdleLimit(ms: number): string {
+  return `set local ${SETTING} = ${ms}`
+}
+
+/** Returns a column for a statement that takes a shared lock after the callback. It sets the limit of Holdfast's own transactions. */
+export function shortenIdleLimit(store: Store): Sql {
+  return sql`set_config('${sql.raw(SETTING)}', ${String(idleLimitMs(store))}, true) as idle_limit`
+}

@@ -1,0 +1,43 @@
+import { holdfast } from 'holdfast/pg'
+import pg from 'pg'
+import { expect, it, onTestFinished } from 'vitest'
+import { freshDatabase } from '#support/postgres'
+import { internalsOf } from '../../../src/api/internals.ts'
+
+const SHOW = "select current_setting('idle_in_transaction_session_timeout') as value"
+
+async function open(options: pg.PoolConfig = {}) {
+  const { url, drop } = await freshDatabase('migrated')
+  const pool = new pg.Pool({ connectionString: url, ...options })
+  const hf = holdfast(pool)
+  onTestFinished(() =>
+    hf
+      .close()
+      .then(() => pool.end())
+      .then(drop),
+  )
+  return { hf, pool, store: internalsOf('test', hf).store }
+}
+
+it.each([
+  [0, '5s', '31s'],
+  [60_000, '5s', '31s'],
+  [8_000, '5s', '8s'],
+  [700, '700ms', '700ms'],
+])(
+  "with the session's limit at %i ms, Holdfast's transactions get %s and callbacks get %s",
+  async (ms, own, callback) => {
+    const { hf, store } = await open({ idle_in_transaction_session_timeout: ms })
+    expect(await store.transaction((tx) => tx.query(SHOW))).toEqual([{ value: own }])
+    expect((await hf.transaction((tx) => tx.query(SHOW))).rows).toEqual([{ value: callback }])
+    expect((await hf.transaction((tx) => tx.query(`${SHOW} where $1`, [true]))).rows).toEqual([
+      { value: callback },
+    ])
+  },
+)
+
+it('ends with the transaction, and lets a callback begin with SET TRANSACTION', async () => {
+  const { hf, pool } = await open()
+  await hf.transaction((tx) => tx.query('set transaction isolation level serializable'))
+  expect((await pool.query(SHOW)).rows).toEqual([{ value: '0' }])
+})
