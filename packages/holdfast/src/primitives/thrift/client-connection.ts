@@ -69,16 +69,18 @@ export class ClientConnection {
 
   /**
    * Sends a call and waits for the reply without a time limit. Use `close` to abort the call. If this method
-   * throws, the call's outcome is unknown.
+   * throws, the call's outcome is unknown. `service` selects a processor of a multiplexed server.
    */
   async call<Args, Result>(
     method: Method<Args, Result>,
     args: NoInfer<Args>,
     limitBytes = 2_000_000,
+    service?: string,
   ): Promise<Reply<Result>> {
     if (this.socket.destroyed) throw new Error('the connection was closed')
     this.#sequence = (this.#sequence + 1) | 0
-    const header = { name: method.name, kind: KIND.call, sequence: this.#sequence }
+    const fullName = service === undefined ? method.name : `${service}:${method.name}`
+    const header = { name: fullName, kind: KIND.call, sequence: this.#sequence }
     const { token } = args as { readonly token?: string }
     const reply = deferred<Buffer>()
     this.#waiting = { reply, limitBytes }
@@ -90,10 +92,10 @@ export class ClientConnection {
         if (type !== UNKNOWN_METHOD)
           throw new Error(`application exception: ${withoutToken(message, token).slice(0, 200)}`)
         throw new HoldfastError('HANDLER_MISSING', {
-          reason: `the service does not have the method ${method.name}; in Python, add it with holdfast_client.thrift.extend`,
+          reason: `the service does not have the method ${fullName}; in Python, add it with holdfast_client.thrift.extend`,
         })
       }
-      if (kind !== KIND.reply || name !== header.name || sequence !== header.sequence)
+      if (kind !== KIND.reply || name !== method.name || sequence !== header.sequence)
         throw malformedFrame('it is not the reply to this call')
       const answer = body(method.reply)
       for (const field of Object.values(answer) as { message?: string }[])

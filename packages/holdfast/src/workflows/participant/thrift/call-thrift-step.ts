@@ -43,6 +43,7 @@ export const TlsOption = v.pick(Options, ['tls'])
 /**
  * Calls one phase of a step at `thrift://HOST:PORT/ACTION`, or with TLS at `thrifts://`. Makes one attempt.
  * It uses ThriftPy's default transport (buffered), unless the URL ends with `?transport=framed`.
+ * For a multiplexed server, add `service=NAME` to the query.
  * @throws the same errors as `callStep`. If the connection is lost or `timeoutMs` passes after the request
  * was sent, STEP_UNANSWERED has the outcome `unknown`.
  * @example

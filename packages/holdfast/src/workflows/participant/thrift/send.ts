@@ -37,7 +37,7 @@ export async function sendThriftCall<Args, Result>(
     const isReused = taken.hasReceived
     await taken.opened
     isSent = true
-    return taken.call(method, args, maxPayloadBytes).catch((error: unknown) => {
+    return taken.call(method, args, maxPayloadBytes, target.service).catch((error: unknown) => {
       if (!isReused || isGivenUp || !taken.isClosedByServer) throw error
       return callOn(new ClientConnection(target))
     })
@@ -50,12 +50,16 @@ export async function sendThriftCall<Args, Result>(
     isGivenUp = true
     // A Thrift server does not explain a request that it cannot read. It closes the connection, or waits.
     const isSilent = isSent && connection?.socket.bytesWritten !== 0 && connection?.hasReceived === false
+    const remedies = [
+      isSent && connection?.isClosedByServer ? CUT_REMEDY : '',
+      isSilent ? remedyFor(target) : '',
+    ]
     connection?.close()
     if (isHoldfastError(cause, 'HANDLER_MISSING'))
       throw missingHandler(subject, `${target.label}: ${cause.message}`)
     if (!isSent) throwIfAborted(signal)
     const { code, message } = (cause ?? {}) as { code?: string; message?: string }
-    const reason = `no answer from ${target.label}: ${message || code || 'aborted'}${isSilent ? remedyFor(target) : ''}`
+    const reason = `no answer from ${target.label}: ${message || code || 'aborted'}${remedies.join('')}`
     // Report the participant as unavailable only if waiting can help. Waiting cannot fix a wrong certificate,
     // for example. A missing error code means a timeout.
     const isUnavailable = !isSent && (code === undefined || UNREACHABLE_CODES.has(code))
@@ -67,12 +71,15 @@ export async function sendThriftCall<Args, Result>(
   }
 }
 
+const CUT_REMEDY =
+  ". ThriftPy's make_aio_server cuts calls after its client_timeout; pass client_timeout=None"
+
 function remedyFor({ transport }: ParsedThriftTarget): string {
   const change =
     transport === 'framed'
       ? 'remove ?transport=framed from the address if the server uses the buffered transport'
       : 'add ?transport=framed to the address if the server uses the framed transport'
-  return `. If every call fails like this, ${change}. The server must use the binary protocol, and a server with TLS needs thrifts://`
+  return `. If every call fails like this, ${change}. The server must use the binary protocol. With TLS it needs thrifts://, and with a multiplexed processor ?service=NAME`
 }
 
 const UNREACHABLE_CODES: ReadonlySet<string> = new Set([
