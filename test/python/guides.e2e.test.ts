@@ -14,36 +14,82 @@ import { python } from './python.ts'
 
 const BLOCK = /(?:(Save|Append) this \w+ `([^`]+)`:\n\n)?^```([^\n]+)\n(.*?)^```$/gms
 
-it.each(['django', 'fastapi'])(
-  '%s.md leads to a handled event and a compensated transaction',
+const GUIDES = ['django', 'fastapi']
+/** With steps of a second, 500 transactions take 17 minutes on SQLite. */
+const BACKLOG = Number(process.env.HOLDFAST_TEST_BACKLOG ?? 40)
+
+it.each(GUIDES)('%s.md leads to a handled event and a compensated transaction', async (name) => {
+  await using database = await freshPool()
+  const { page, ports, blocks, run } = await openGuide(name, database.url)
+  expect(page).toMatch(/"tickets": ?\["soup"\], ?"reservations": ?\["released"\]/)
+
+  let output = async () => ''
+  for (const { info, text } of blocks) {
+    if (info === 'text') await expect.poll(output, { interval: 200 }).toBe(text)
+    else if (info === 'sh poll') output = () => run(text)
+    else {
+      const printed = await run(text)
+      output = async () => printed
+      if (info === 'sh background') for (const port of ports) await until(() => isListening(port))
+    }
+  }
+  for (const port of ports) await until(async () => !(await isListening(port)))
+})
+
+it.each(GUIDES)(
+  '%s.md works off a backlog of slow steps after an outage',
+  { timeout: 240_000 + BACKLOG * 5_000 },
   async (name) => {
     await using database = await freshPool()
-    const folder = tempFolder('guide')
-    onTestFinished(folder.remove)
-    mkdirSync(folder.file('node_modules/.bin'), { recursive: true })
-    linkPackages(folder.path)
-    symlinkSync(join(root, 'packages/holdfast/dist/cli/main.js'), folder.file('node_modules/.bin/holdfast'))
-    const ports = await freePorts(2)
-    const page = readFileSync(join(root, `docs/tutorial/${name}.md`), 'utf8')
-      .replaceAll(/8000|9090/g, (port) => `${ports[port === '8000' ? 0 : 1]}`)
-      .replace(/postgresql:\/\/\S+/, database.url)
-    expect(page).toMatch(/"tickets": ?\["soup"\], ?"reservations": ?\["released"\]/)
-
-    const run = openShell(folder.path)
-    let output = async () => ''
-    for (const [, verb, file = '', info = '', text = ''] of page.matchAll(BLOCK)) {
-      if (verb !== undefined) (verb === 'Save' ? writeFileSync : appendFileSync)(folder.file(file), text)
-      else if (info === 'text') await expect.poll(output, { interval: 200 }).toBe(text)
-      else if (info === 'sh poll') output = () => run(text)
-      else if (info !== 'sh install') {
-        const printed = await run(text)
-        output = async () => printed
-        if (info === 'sh background') for (const port of ports) await until(() => isListening(port))
+    const pause = name === 'django' ? '__import__("time").sleep(1)' : 'await __import__("asyncio").sleep(1)'
+    const { ports, blocks, run } = await openGuide(name, database.url, (page) =>
+      page.replaceAll(/def (reserve|charge)\(.*\n/g, `$&    ${pause}\n`),
+    )
+    let [startShop, startServer] = ['', '']
+    for (const { info, text } of blocks) {
+      if (info === 'sh background') {
+        ;[startShop = '', startServer = ''] = text.split('\n')
+        break
       }
+      await run(text)
     }
-    for (const port of ports) await until(async () => !(await isListening(port)))
+    const eachOrder = (code: string) =>
+      run(`python -c 'import os; from holdfast_client.client import *
+client = Client(port=${ports[1]}, token=os.environ["HOLDFAST_TOKEN"], timeout_ms=60_000)
+for id in map(str, range(${BACKLOG})): ${code}'\n`)
+
+    await run(`${startServer}\n`)
+    await until(() => isListening(ports[1] as number))
+    await eachOrder(
+      'client.submit([Step("shop", "reserve", "soup"), Step("shop", "charge", "visa", compensate=False)], id=id)',
+    )
+    await run(`${startShop}\n`)
+    await eachOrder('client.result(id, wait_timeout_ms=3_600_000)')
+
+    const { reservations } = JSON.parse(await run(`curl -w '\\n' http://127.0.0.1:${ports[0]}/kitchen\n`))
+    expect(reservations).toEqual(Array(BACKLOG).fill('held'))
   },
 )
+
+/** `blocks` saves the guide's files as it reaches them, and yields its commands and outputs. */
+async function openGuide(name: string, url: string, change = (page: string) => page) {
+  const folder = tempFolder('guide')
+  onTestFinished(folder.remove)
+  mkdirSync(folder.file('node_modules/.bin'), { recursive: true })
+  linkPackages(folder.path)
+  symlinkSync(join(root, 'packages/holdfast/dist/cli/main.js'), folder.file('node_modules/.bin/holdfast'))
+  const ports = await freePorts(2)
+  const page = change(readFileSync(join(root, `docs/tutorial/${name}.md`), 'utf8'))
+    .replaceAll(/8000|9090/g, (port) => `${ports[port === '8000' ? 0 : 1]}`)
+    .replace(/postgresql:\/\/\S+/, url)
+  function* blocks() {
+    for (const [, verb, file = '', info = '', text = ''] of page.matchAll(BLOCK)) {
+      if (verb !== undefined) (verb === 'Save' ? writeFileSync : appendFileSync)(folder.file(file), text)
+      else if (info !== 'sh install') yield { info, text }
+    }
+  }
+  return { page, ports, blocks: blocks(), run: openShell(folder.path) }
+}
 
 /** Returns a function that runs commands and returns their standard output. It throws if a command fails. */
 function openShell(cwd: string): (commands: string) => Promise<string> {

@@ -1,5 +1,7 @@
 import { createServer } from 'node:http'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { createAdmin } from 'holdfast/admin'
+import * as v from 'valibot'
 import { expect, it } from 'vitest'
 import { freshHoldfast } from '#support/fresh-holdfast'
 import { until } from '#support/wait'
@@ -7,10 +9,10 @@ import { authenticate, readSaga, startSaga } from '../../src/primitives/thrift/i
 import { listen } from '../workflows/participant/listen.ts'
 import { serve } from './serving.ts'
 
-const start = (id: string, service: string) => ({
+const start = (id: string, service: string, more = {}) => ({
   name: 'transaction',
   id,
-  inputJson: JSON.stringify({ steps: [{ service, action: 'a' }] }),
+  inputJson: JSON.stringify({ steps: [{ service, action: 'a', ...more }] }),
 })
 
 it('runs other transactions while a service hangs with more calls than the runner has slots', async () => {
@@ -19,12 +21,87 @@ it('runs other transactions while a service hangs with more calls than the runne
   await using mail = await listen(createServer(() => void hanging++))
   await using accounts = await listen(createServer((_, response) => response.end('{"result":null}')))
   const services = { mail: { url: mail.url, timeoutMs: 600_000 }, accounts: { url: accounts.url } }
-  const { client } = await serve({ store: db.url, services })
-  for (let n = 0; n < 350; n++) await client.call(startSaga, start(`mail ${n}`, 'mail'))
-  await until(() => hanging >= 100)
+  const { client, log } = await serve({ store: db.url, services })
+  const { inputJson } = start('', 'mail')
+  await db.query(
+    `select holdfast.holdfast_start('transaction', '${inputJson}') from generate_series(1, 1200)`,
+  )
+  await until(
+    async () => hanging >= 8 && (await db.query('select from holdfast.holdfast_saga')).length === 1_200,
+    { intervalMs: 200 },
+  )
   await client.call(startSaga, start('payment', 'accounts'))
   const { success } = await client.call(readSaga, { id: 'payment', waitTimeoutMs: 60_000 })
-  expect([success?.state, hanging]).toEqual(['completed', 100])
+  expect([success?.state, hanging]).toEqual(['completed', 8])
+  expect(log()).not.toContain('could not run a step')
+})
+
+it('opens 8 calls for a backlog of steps and events, and finishes begun transactions first', async () => {
+  await using db = await freshHoldfast('postgres')
+  const [seen, held] = [[] as string[], [] as (() => void)[]]
+  let [open, mostOpen, isHolding] = [0, 0, true]
+  await using shop = await listen(
+    createServer(({ url = '' }, response) => {
+      seen.push(url)
+      mostOpen = Math.max(mostOpen, ++open)
+      const answer = () => {
+        open--
+        response.end('{"result":null,"handled":true}')
+      }
+      if (isHolding) held.push(answer)
+      else setTimeout(answer, 50)
+    }),
+  )
+  const { client } = await serve({ store: db.url, services: { shop: { url: shop.url, topics: ['orders'] } } })
+  const orders = db.hf.topic('orders', { events: { placed: v.number() }, key: String })
+  const inputJson = JSON.stringify({ steps: ['a', 'b'].map((action) => ({ service: 'shop', action })) })
+  for (let n = 0; n < 100; n++) {
+    await db.hf.transaction((tx) => orders.publish(tx, 'placed', n))
+    await client.call(startSaga, { name: 'transaction', id: `${n}`, inputJson })
+  }
+  await until(() => held.length >= 8)
+  isHolding = false
+  for (const answer of held) answer()
+  await until(() => seen.length === 300)
+  expect(mostOpen).toBe(8)
+  expect(seen.indexOf('/steps/b')).toBeLessThan(seen.lastIndexOf('/steps/a') - 8)
+})
+
+it("counts a call's own time against timeoutMs, but not its wait in the queue of the service", async () => {
+  await using db = await freshHoldfast('postgres')
+  let worker = Promise.resolve()
+  await using shop = await listen(
+    createServer(({ url }, response) => {
+      if (url === '/steps/hangs') return
+      worker = worker.then(() => sleep(700)).then(() => void response.end('{"result":null}'))
+    }),
+  )
+  const { client } = await serve({ store: db.url, services: { shop: { url: shop.url, timeoutMs: 4_000 } } })
+  const actions = ['hangs', ...'abcdefgh']
+  for (const action of actions)
+    await client.call(startSaga, start(action, 'shop', { action, kind: 'final', retry: { maxAttempts: 1 } }))
+  const ends = []
+  for (const id of actions) ends.push((await client.call(readSaga, { id, waitTimeoutMs: 60_000 })).success)
+  expect(ends.map((end) => end?.state)).toEqual(['failed', ...Array(8).fill('completed')])
+  expect(ends[0]?.message).toContain('timeout after 4000 ms')
+})
+
+it('lets a transaction wait for a process whose file has its service', async () => {
+  await using db = await freshHoldfast('postgres')
+  await using loyalty = await listen(createServer((_, response) => response.end('{"result":null}')))
+  const old = await serve({ store: db.url })
+  await old.client.call(startSaga, start('early', 'loyalty', { retry: { maxAttempts: 1 } }))
+  await until(() => old.log().includes('has no service "loyalty"'))
+  await old.stop()
+  const { client } = await serve({ store: db.url, services: { loyalty: { url: loyalty.url } } })
+  const { success } = await client.call(readSaga, { id: 'early', waitTimeoutMs: 60_000 })
+  expect(success?.state).toBe('completed')
+})
+
+it('refuses a step with an invalid retry policy', async () => {
+  const { client } = await serve({})
+  for (const retry of [{ maxAttempts: 0 }, { max_attempts: 3 }, { initialDelayMs: 2, maxDelayMs: 1 }, 3])
+    expect((await client.call(startSaga, start('a', 'shop', { retry }))).invalid?.message).toContain('retry')
 })
 
 it('erases the results of a transaction also from the event at its end, and names its services', async () => {

@@ -1,46 +1,63 @@
 /**
- * Limits the steps that one process has in flight at one service, so that a service that hangs cannot occupy
- * all slots of the saga runner.
+ * Keeps the steps of one service from occupying all slots of the saga runner, so that a service that is slow or
+ * hangs delays only the transactions that call it.
  *
- * A step above the limit waits for a permit, and keeps its slot meanwhile. That is right for a healthy service:
- * the runner then claims sagas only as fast as the service answers. The service is overloaded if no call
- * succeeds in the first `SILENCE_MS` of a wait, or if a wait lasts `PERMIT_WAIT_MS`. Steps above the limit are
- * then turned away at once, so that their sagas free their slots and retry later. The overload ends when no
- * step has been turned away for `SILENCE_MS`.
+ * Only `concurrency` steps call the service at a time, so events need not wait behind a backlog of steps. Up to
+ * `WAITING_MAX` further steps wait for their turn. The later calls of a transaction go first, so that a backlog does
+ * not leave all its transactions half done.
+ *
+ * A step above both limits waits for a permit, and keeps its slot meanwhile. That is right for a fast service:
+ * the runner then claims sagas only as fast as the service answers. The service is behind if no step
+ * succeeds in the first `SILENCE_MS` of a wait, or if a wait lasts `PERMIT_WAIT_MS`. Such steps are then turned
+ * away at once, so that their sagas free their slots and retry later. That ends when no step has been turned away
+ * for `SILENCE_MS`.
  *
  * @see Nygard, "Release It!" (2007), the pattern Bulkheads
  */
 import { anySignal } from '../../core/time/abort.ts'
 import { systemClock } from '../../core/time/clock.ts'
 import { after } from '../../core/time/timer.ts'
-import { Deadline } from '../../store/engine/deadline.ts'
+import { Deadline, expiryOf } from '../../store/engine/deadline.ts'
 import { PrioritySemaphore } from '../../store/priority-semaphore.ts'
 
+const WAITING_MAX = 500
 const SILENCE_MS = 1_000
-export const PERMIT_WAIT_MS = 10_000
+const PERMIT_WAIT_MS = 10_000
 
 export class Bulkhead {
+  /** The most steps that are calling or waiting for their turn. */
   readonly limit: number
+  readonly #turns: PrioritySemaphore
   readonly #permits: PrioritySemaphore
   #successes = 0
   #overloadedUntilMs = -Infinity
 
-  constructor(limit: number) {
-    this.limit = limit
-    this.#permits = new PrioritySemaphore(limit)
+  constructor(concurrency: number) {
+    this.limit = concurrency + WAITING_MAX
+    this.#turns = new PrioritySemaphore(concurrency)
+    this.#permits = new PrioritySemaphore(this.limit)
   }
 
-  /** Returns undefined if the call was turned away. */
-  async run<T extends object>(signal: AbortSignal, call: () => Promise<T>): Promise<T | undefined> {
+  /** Returns undefined if the call was turned away, or aborted before its turn. */
+  async run<T extends object>(
+    { signal, isFirst }: { readonly signal: AbortSignal; readonly isFirst: boolean },
+    call: () => Promise<T>,
+  ): Promise<T | undefined> {
     const isOverloaded = systemClock.monotonic() < this.#overloadedUntilMs
     const leave = this.#permits.tryEnter() ?? (isOverloaded ? undefined : await this.#wait(signal))
     if (leave === undefined) {
       if (!signal.aborted) this.#overloadedUntilMs = systemClock.monotonic() + SILENCE_MS
       return undefined
     }
-    const answer = await call().finally(leave)
-    this.#successes += 1
-    return answer
+    const endTurn = await this.#turns.enter(expiryOf(signal), { urgent: !isFirst }).catch(() => undefined)
+    try {
+      if (endTurn === undefined) return undefined
+      const answer = await call().finally(endTurn)
+      this.#successes += 1
+      return answer
+    } finally {
+      leave()
+    }
   }
 
   async #wait(signal: AbortSignal): Promise<(() => void) | undefined> {

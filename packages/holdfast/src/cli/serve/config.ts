@@ -13,6 +13,7 @@ import {
 } from '../../core/validation/option-schemas.ts'
 import { retryOption } from '../../core/validation/retry-option.ts'
 import { acceptedTokens, token } from '../../primitives/thrift/secret-options.ts'
+import { THRIFT_QUERY } from '../../workflows/participant/thrift/target.ts'
 import { usageError } from '../cli-error.ts'
 
 /** The message does not show the value, which may contain a password. */
@@ -22,10 +23,12 @@ const database = address(/^(postgres(ql)?:\/\/|sqlite:.)/, 'postgres://… or sq
 const anyObject = valueThat<Record<string, unknown>>('an object', (value) => isObject('', value) === true)
 const file = storedName(4_096)
 
+export const SERVICE_NAME = /^[\w-]{1,40}$/
+
 const Service = v.object({
   url: address(
-    /^(https?:\/\/[^/?#@\s]+(\/[^?#\s]*)?|thrifts?:\/\/[^/?#@\s]+:\d+\/?(\?transport=(buffered|framed))?)$/,
-    'http(s)://HOST/PATH or thrift(s)://HOST:PORT, the latter optionally with ?transport=framed',
+    new RegExp(`^(https?://[^/?#@\\s]+(/[^?#\\s]*)?|thrifts?://[^/?#@\\s]+:\\d+/?${THRIFT_QUERY.source})$`),
+    'http(s)://HOST/PATH or thrift(s)://HOST:PORT, the latter optionally with ?transport=framed&service=NAME',
   ),
   token: v.optional(token(16)),
   /** For thrifts://, the authorities to trust and the client's certificate. */
@@ -35,8 +38,8 @@ const Service = v.object({
   /** The topics whose events the service receives. */
   topics: v.optional(v.array(storedName(100), 'must be an array of names'), []),
   timeoutMs: v.optional(durationMs(), 30_000),
-  /** Limits the concurrent steps (default 100), and the concurrent events of one topic and database (default 8). */
-  concurrency: v.optional(count(1, 10_000)),
+  /** Limits the calls that this process has open at the service, steps and events together. */
+  concurrency: v.optional(count(1, 10_000), 8),
   /** The retries of an event. The default lasts about three hours. */
   retry: retryOption({
     defaults: { maxAttempts: 500, initialDelayMs: 100, maxDelayMs: 30_000 },
@@ -97,7 +100,7 @@ export function readServeConfig(
     const subject = `${path}: service "${name}"`
     checkArguments(
       subject,
-      /^[\w-]{1,40}$/.test(name) || 'the name must have 1 to 40 letters, digits, "_" or "-"',
+      SERVICE_NAME.test(name) || 'the name must have 1 to 40 letters, digits, "_" or "-"',
     )
     const service = resolveOptions(subject, Service, given)
     checkArguments(

@@ -10,19 +10,21 @@ import { WORK, type WorkDefinition } from '../../api/internals.ts'
 import { encodeForeign } from '../../core/validation/codec.ts'
 import { parseJsonOr } from '../../core/validation/json.ts'
 import { storedName } from '../../core/validation/option-schemas.ts'
+import { type RetryOptions, retryOption } from '../../core/validation/retry-option.ts'
 import { parseExactJson } from '../../messaging/exact-json.ts'
 import type { Store } from '../../store/store.ts'
 import { sendHttpStep } from '../../workflows/participant/http/call-step.ts'
 import { describeStepCall, type StepCall } from '../../workflows/participant/step.ts'
 import { decodeAnswer } from '../../workflows/participant/step-answer.ts'
 import { sendThriftStep } from '../../workflows/participant/thrift/call-thrift-step.ts'
-import { missingHandler, notCalled } from '../../workflows/participant/unanswered.ts'
+import { missingHandler } from '../../workflows/participant/unanswered.ts'
 import type { AttemptContext } from '../../workflows/saga/attempts/single-attempt.ts'
 import type { AnySaga, SagaContext } from '../../workflows/saga/definition.ts'
 import type { SagaHooks } from '../../workflows/saga/hooks.ts'
-import { PERMIT_WAIT_MS } from './bulkhead.ts'
+import { SERVICE_NAME } from './config.ts'
 import { endEventOf, resultsJson } from './end-event.ts'
 import type { Endpoint } from './endpoint.ts'
+import { turnedAway } from './turned-away.ts'
 
 interface DeclaredStep {
   readonly service: string
@@ -30,7 +32,10 @@ interface DeclaredStep {
   /** `final` is a step without a compensation. */
   readonly kind: 'compensated' | 'final' | 'tcc'
   readonly inputJson: string
+  readonly retry: RetryOptions
 }
+
+type PlacedStep = DeclaredStep & { readonly isFirst: boolean }
 
 interface Declared {
   readonly steps: readonly DeclaredStep[]
@@ -40,8 +45,33 @@ const STEPS_MAX = 100
 const MAX_ANSWER_BYTES = 2_000_000
 /** Outages do not count, so a few attempts are enough, and earlier steps are compensated soon. */
 const RETRY = { maxAttempts: 5, initialDelayMs: 200, maxDelayMs: 30_000 }
-/** An attempt has this long in addition to its call, to wait for the service's bulkhead. */
-const ATTEMPT_MARGIN_MS = PERMIT_WAIT_MS + 1_000
+/** An attempt includes the wait for its turn, so `OpenCalls` limits the time of the call itself. */
+const ATTEMPT_TIMEOUT_MS = 7 * 86_400_000
+
+const Step = v.pipe(
+  v.strictObject({
+    service: v.pipe(v.string(), v.regex(SERVICE_NAME, 'must have 1 to 40 letters, digits, "_" or "-"')),
+    // Without "." and "/", an action cannot leave the path of its service.
+    action: v.pipe(v.string(), v.regex(/^[\w-]{1,80}$/, 'must have 1 to 80 letters, digits, "_" or "-"')),
+    kind: v.optional(v.picklist(['compensated', 'final', 'tcc']), 'compensated'),
+    input: v.optional(v.unknown()),
+    inputJson: v.optional(v.custom<string>(isJson, 'must be JSON text')),
+    retry: v.pipe(
+      v.optional(v.record(v.picklist(Object.keys(RETRY)), v.number()), {}),
+      retryOption({ defaults: RETRY, attemptsLimit: 1_000_000 }),
+    ),
+  }),
+  v.check((step) => step.input === undefined || !step.inputJson, 'must have input or inputJson, not both'),
+  v.transform(({ input = null, inputJson = JSON.stringify(input), ...step }) => ({ ...step, inputJson })),
+)
+
+const Input = v.strictObject({
+  steps: v.pipe(
+    v.array(Step),
+    v.check((steps) => steps.length > 0 && steps.length <= STEPS_MAX, `must have 1 to ${STEPS_MAX} steps`),
+  ),
+  publishTo: v.optional(storedName(100)),
+})
 
 /**
  * The saga's output is the list of the steps' results. Its steps are named `1:service.action` and so on.
@@ -58,11 +88,13 @@ export function defineDeclaredTransaction<Tx>(
       const results: string[] = []
       for (const [index, step] of steps.entries()) {
         const name = `${index + 1}:${step.service}.${step.action}`
-        results.push(asJson(await runStep(s, name, step, endpoints.get(step.service))))
+        results.push(
+          asJson(await runStep(s, name, { ...step, isFirst: index === 0 }, endpoints.get(step.service))),
+        )
       }
       return results
     },
-    { schema: schemaFor([...endpoints.keys()]) },
+    { schema: Input },
   )[WORK]
   const hooks: SagaHooks = {
     otherStores,
@@ -78,31 +110,6 @@ export function defineDeclaredTransaction<Tx>(
     },
   }
   return { [WORK]: { owner, saga: { ...(saga as AnySaga), hooks } } }
-}
-
-function schemaFor(services: readonly string[]) {
-  const Step = v.pipe(
-    v.strictObject({
-      service: v.picklist(
-        services,
-        `must be a service of the configuration (${services.join(', ') || 'it has none'})`,
-      ),
-      // Without "." and "/", an action cannot leave the path of its service.
-      action: v.pipe(v.string(), v.regex(/^[\w-]{1,80}$/, 'must have 1 to 80 letters, digits, "_" or "-"')),
-      kind: v.optional(v.picklist(['compensated', 'final', 'tcc']), 'compensated'),
-      input: v.optional(v.unknown()),
-      inputJson: v.optional(v.custom<string>(isJson, 'must be JSON text')),
-    }),
-    v.check((step) => step.input === undefined || !step.inputJson, 'must have input or inputJson, not both'),
-    v.transform(({ input = null, inputJson = JSON.stringify(input), ...step }) => ({ ...step, inputJson })),
-  )
-  return v.strictObject({
-    steps: v.pipe(
-      v.array(Step),
-      v.check((steps) => steps.length > 0 && steps.length <= STEPS_MAX, `must have 1 to ${STEPS_MAX} steps`),
-    ),
-    publishTo: v.optional(storedName(100)),
-  })
 }
 
 function isJson(text: unknown): text is string {
@@ -121,7 +128,7 @@ function asJson(result: unknown): string {
 function runStep<Tx>(
   s: SagaContext<Tx>,
   name: string,
-  step: DeclaredStep,
+  step: PlacedStep,
   endpoint: Endpoint | undefined,
 ): Promise<unknown> {
   const phase =
@@ -134,7 +141,7 @@ function runStep<Tx>(
         { saga: caller, step: id, phase, epoch, applied: result !== undefined },
         signal,
       )
-  const limits = { timeoutMs: (endpoint?.timeoutMs ?? 0) + ATTEMPT_MARGIN_MS, retry: RETRY }
+  const limits = { timeoutMs: ATTEMPT_TIMEOUT_MS, retry: step.retry }
   return step.kind === 'tcc'
     ? s.tcc(name, { try: phase('try'), confirm: phase('confirm'), cancel: phase('cancel'), ...limits })
     : s.step(name, phase('do'), {
@@ -146,22 +153,24 @@ function runStep<Tx>(
 /** Returns the result as JSON text. */
 async function callPhase(
   endpoint: Endpoint | undefined,
-  { service, action, inputJson }: DeclaredStep,
+  { service, action, inputJson, isFirst }: PlacedStep,
   call: StepCall,
   signal: AbortSignal,
 ): Promise<string> {
   const subject = describeStepCall(call)
-  // The saga may have begun under another configuration. It waits until the service is back.
+  // During a deploy, other processes have another configuration. The saga waits for one that has the service.
   if (endpoint === undefined) throw missingHandler(subject, `the configuration has no service "${service}"`)
-  const { steps, timeoutMs } = endpoint
-  const options = { ...call, signal, timeoutMs, maxPayloadBytes: MAX_ANSWER_BYTES }
-  const answer = await steps.run(signal, () =>
-    endpoint.kind === 'http'
-      ? sendHttpStep(endpoint.urlOf(`steps/${action}`), inputJson, { ...options, ...endpoint.access })
-      : sendThriftStep(endpoint.urlOf(action), inputJson, { ...options, ...endpoint.access }),
+  const { steps, calls } = endpoint
+  const isForward = call.phase === 'do' || call.phase === 'try'
+  const answer = await steps.run({ signal, isFirst: isFirst && isForward }, () =>
+    calls.run(subject, signal, (limits) => {
+      const options = { ...call, ...limits, maxPayloadBytes: MAX_ANSWER_BYTES }
+      return endpoint.kind === 'http'
+        ? sendHttpStep(endpoint.urlOf(`steps/${action}`), inputJson, { ...options, ...endpoint.access })
+        : sendThriftStep(endpoint.urlOf(action), inputJson, { ...options, ...endpoint.access })
+    }),
   )
-  if (answer === undefined)
-    throw notCalled(subject, `the service "${service}" has reached its limit of ${steps.limit} open calls`)
+  if (answer === undefined) throw turnedAway(subject, service)
   return answer.isTagged
     ? encodeForeign('result', (await decodeAnswer(call, answer)).result)
     : answer.resultJson

@@ -14,9 +14,9 @@ import { parseThriftTarget } from '../../workflows/participant/thrift/target.ts'
 import { errorIn, httpFailure, noHttpAnswer, thriftFailure } from '../../workflows/participant/unanswered.ts'
 import type { ServiceConfig } from './config.ts'
 import type { Endpoint } from './endpoint.ts'
+import type { CallLimits } from './open-calls.ts'
 
 const MAX_PAYLOAD_BYTES = 1_048_576
-const DEFAULT_CONCURRENCY = 8
 
 /**
  * Each service and topic is one consumer, so services do not delay each other. The group differs from the
@@ -24,7 +24,7 @@ const DEFAULT_CONCURRENCY = 8
  */
 export function defineDelivery(
   hf: AnyHoldfast,
-  { name, concurrency = DEFAULT_CONCURRENCY, retry }: ServiceConfig,
+  { name, concurrency, retry }: ServiceConfig,
   endpoint: Endpoint,
   topic: string,
 ): WorkDefinition {
@@ -33,7 +33,9 @@ export function defineDelivery(
     if (parseJsonOr(message.payload as string, undefined) === undefined)
       throw new HoldfastError('MESSAGE_INVALID', { reason: `message of ${topic}: payload is not valid JSON` })
     try {
-      await (endpoint.kind === 'http' ? post(endpoint, message, signal) : call(endpoint, message, signal))
+      await endpoint.calls.run('event', signal, (limits) =>
+        endpoint.kind === 'http' ? post(endpoint, message, limits) : call(endpoint, message, limits),
+      )
     } catch (error) {
       if (!isHoldfastError(error, 'STEP_UNANSWERED')) throw error
       if (isHoldfastError(error.cause, 'HANDLER_MISSING')) throw error.cause
@@ -71,9 +73,9 @@ class DeliveryError extends Error {
 }
 
 async function post(
-  { urlOf, access, timeoutMs }: Endpoint & { kind: 'http' },
+  { urlOf, access }: Endpoint & { kind: 'http' },
   { id, topic, key, headers, payload }: ReceivedMessage,
-  signal: AbortSignal,
+  { signal, timeoutMs }: CallLimits,
 ): Promise<void> {
   const address = parseHttpAddress(urlOf('events'))
   const response = await postJson(address, {
@@ -92,9 +94,9 @@ async function post(
 }
 
 async function call(
-  { urlOf, access: { token, tls }, timeoutMs }: Endpoint & { kind: 'thrift' },
+  { urlOf, access: { token, tls } }: Endpoint & { kind: 'thrift' },
   { id, topic, key, headers, payload }: ReceivedMessage,
-  signal: AbortSignal,
+  { signal, timeoutMs }: CallLimits,
 ): Promise<void> {
   const target = parseThriftTarget(urlOf('events'), tls)
   const [payloadJson, headersJson] = [payload as string, JSON.stringify(headers)]

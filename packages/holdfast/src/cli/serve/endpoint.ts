@@ -1,10 +1,11 @@
 import type { ThriftClientTls } from '../../primitives/thrift/client-connection.ts'
 import { Bulkhead } from './bulkhead.ts'
 import { readText, type ServiceConfig } from './config.ts'
+import { OpenCalls } from './open-calls.ts'
 
 /** The address, the limits and the credentials of a service in the configuration. */
 export type Endpoint = {
-  readonly timeoutMs: number
+  readonly calls: OpenCalls
   readonly steps: Bulkhead
   urlOf(path: string): string
 } & (
@@ -15,17 +16,16 @@ export type Endpoint = {
     }
 )
 
-const DEFAULT_STEPS_IN_FLIGHT = 100
-
 /** @throws CliError if a certificate cannot be read */
 export function endpointOf({ url, token, tls, timeoutMs, concurrency }: ServiceConfig): Endpoint {
-  const steps = new Bulkhead(concurrency ?? DEFAULT_STEPS_IN_FLIGHT)
+  const calls = new OpenCalls(concurrency, timeoutMs)
+  const steps = new Bulkhead(concurrency)
   const [base = '', query] = url.split('?')
   const urlOf = (path: string) => `${base.replace(/\/+$/, '')}/${path}${query ? `?${query}` : ''}`
   if (url.startsWith('http')) {
     const headers = token === undefined ? {} : { authorization: `Bearer ${token}` }
-    return { kind: 'http', timeoutMs, steps, urlOf, access: { headers } }
+    return { kind: 'http', calls, steps, urlOf, access: { headers } }
   }
   const [ca, cert, key] = [tls?.caFile, tls?.certFile, tls?.keyFile].map((file) => file && readText(file))
-  return { kind: 'thrift', timeoutMs, steps, urlOf, access: { token, tls: tls && { ca, cert, key } } }
+  return { kind: 'thrift', calls, steps, urlOf, access: { token, tls: tls && { ca, cert, key } } }
 }

@@ -17,6 +17,7 @@ import { defineDelivery } from './deliver-events.ts'
 import { endpointOf } from './endpoint.ts'
 import { type Monitor, startMonitor } from './monitor.ts'
 import { brokerFactory } from './open-broker.ts'
+import { serveLog } from './turned-away.ts'
 
 interface Serving {
   readonly server: ThriftServer
@@ -46,7 +47,11 @@ export async function startServing(
   if (locks !== undefined) closers.push(locks.close, () => locks.engine.close())
 
   const open = (url: string) => {
-    const opened = holdfast(url, { broker, schema: url.startsWith('sqlite:') ? undefined : config.schema })
+    const opened = holdfast(url, {
+      broker,
+      log: serveLog,
+      schema: url.startsWith('sqlite:') ? undefined : config.schema,
+    })
     closers.push(() => opened.close())
     return opened
   }

@@ -71,6 +71,15 @@ export function withInfoAsDebug(log: Log): Log {
   return quiet
 }
 
+/** Downgrades the warnings about expected errors to `debug`. `log` must come from `toLog`. */
+export function withExpectedAsDebug(log: Log, isExpected: (error: unknown) => boolean): Log {
+  const warn: Log['warn'] = (message, fields) =>
+    log[isExpected(fields?.error) ? 'debug' : 'warn'](message, fields)
+  const quiet = { ...log, warn }
+  converted.set(quiet, quiet)
+  return quiet
+}
+
 function writer(logger: Logger, level: LogLevel): Log[LogLevel] {
   const methods = logger as unknown as Record<string, ((...args: unknown[]) => unknown) | undefined>
   return (message, fields = {}) =>

@@ -1,0 +1,67 @@
+/**
+ * Limits and times the calls that one process has open at one service. Steps and events share the limit, and
+ * wait for their turn in the order of their arrival.
+ *
+ * A service with fewer workers than open calls keeps the other calls in its own queue. That wait must not cost an
+ * attempt, so a call's time limit starts again whenever the service answers a call that was sent before it.
+ * Fewer than `limit` calls are ahead, so no call lasts longer than `limit` times `timeoutMs`.
+ */
+import { anySignal } from '../../core/time/abort.ts'
+import { systemClock } from '../../core/time/clock.ts'
+import { after } from '../../core/time/timer.ts'
+import { TIMER_MAX_MS } from '../../core/validation/option-schemas.ts'
+import { expiryOf } from '../../store/engine/deadline.ts'
+import { PrioritySemaphore } from '../../store/priority-semaphore.ts'
+import { notCalled } from '../../workflows/participant/unanswered.ts'
+
+export interface CallLimits {
+  readonly signal: AbortSignal
+  readonly timeoutMs: number
+}
+
+export class OpenCalls {
+  readonly #limit: number
+  readonly #timeoutMs: number
+  readonly #permits: PrioritySemaphore
+  /** For each open call, the function that restarts its time limit. The oldest call comes first. */
+  readonly #restarts: (() => void)[] = []
+
+  constructor(limit: number, timeoutMs: number) {
+    this.#limit = limit
+    this.#timeoutMs = timeoutMs
+    this.#permits = new PrioritySemaphore(limit)
+  }
+
+  /** @throws the error of `send`, or STEP_UNANSWERED with the outcome `not-applied` if nothing was sent */
+  async run<T>(subject: string, signal: AbortSignal, send: (limits: CallLimits) => Promise<T>): Promise<T> {
+    const leave = await this.#permits.enter(expiryOf(signal)).catch(() => {
+      throw notCalled(subject, 'the call was stopped while it waited for its turn')
+    })
+    const late = new AbortController()
+    const start = () =>
+      after(systemClock, this.#timeoutMs, () => late.abort(new Error(`timeout after ${this.#timeoutMs} ms`)))
+    let alarm = start()
+    const restart = (): void => {
+      alarm.cancel()
+      alarm = start()
+    }
+    this.#restarts.push(restart)
+    const limits = {
+      signal: anySignal(signal, late.signal) as AbortSignal,
+      timeoutMs: Math.min((this.#limit + 1) * this.#timeoutMs, TIMER_MAX_MS),
+    }
+    try {
+      return await send(limits)
+    } catch (error) {
+      // A transport throws the signal's own reason only if it has sent nothing.
+      if (!late.signal.aborted || error !== late.signal.reason) throw error
+      throw notCalled(subject, `could not connect within ${this.#timeoutMs} ms`)
+    } finally {
+      alarm.cancel()
+      const index = this.#restarts.indexOf(restart)
+      this.#restarts.splice(index, 1)
+      if (!limits.signal.aborted) for (const later of this.#restarts.slice(index)) later()
+      leave()
+    }
+  }
+}
