@@ -3,8 +3,11 @@ import { expect, it } from 'vitest'
 import { tempFolder } from '#support/files'
 import { python, runPython } from './python.ts'
 
-it('passes pytest', async () => {
-  expect(await runPython('-m', 'pytest', '--quiet', '--tb=short')).not.toContain('skipped')
+it.each([
+  ['pytest', '--ignore=tests/test_contract.py'],
+  ['the contract of the libraries', 'tests/test_contract.py'],
+])('passes %s', async (_, selection) => {
+  expect(await runPython('-m', 'pytest', '--quiet', '--tb=short', selection)).not.toContain('skipped')
 })
 
 it.each(['mypy', 'ruff check', 'ruff format --check'])('passes %s', async (command) => {

@@ -90,7 +90,9 @@ class Stack:
         return service
 
     def insert(self, cursor, id):
-        text = f"insert into item (id) values ({id})"
+        self.execute(cursor, f"insert into item (id) values ({id})")
+
+    def execute(self, cursor, text):
         if self.layer not in ("plain", "django"):
             cursor.execute(sqlalchemy.text(text))
         else:

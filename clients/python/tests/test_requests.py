@@ -20,7 +20,7 @@ def test_saves_a_start_only_with_the_commit(stack):
         start_saga(db, "mail")
     with stack.transaction() as db:
         with raises("PAYLOAD_INVALID"):
-            start_saga(db, "mail", {"price": Decimal(1)})
+            start_saga(db, "mail", {"price": Decimal("NaN")})
         assert start_saga(db, "mail", {"to": "%s?"}, id="kept", delay_ms=5) == "kept"
     assert stack.sql("select id, input, delay_ms from holdfast_saga_request") == [("kept", '{"to":"%s?"}', 5)]
 

@@ -45,6 +45,7 @@ class Shop:
         self.ends = []
         self.services = {}
         self.attempts = Counter()
+        self.keys = set()
         self.before_commit = lambda: None
         http = simple_server.make_server("127.0.0.1", 0, self.define("http").wsgi, ThreadedServer)
         threading.Thread(target=http.serve_forever, daemon=True).start()
@@ -73,6 +74,9 @@ class Shop:
         def phase(db, input, context):
             if context.phase in ("do", "try") and input == "refuse":
                 raise StepRefusedError("no_money", details={"missing": 4711})
+            if input == "broken":
+                self.attempts[context.saga, context.phase] += 1
+                raise RuntimeError
             if input in ("decimal", "huge"):
                 raise StepRefusedError(
                     "no", details={"due": Decimal("1.10") if input == "decimal" else "x" * 20_000}
@@ -92,6 +96,7 @@ class Shop:
         def placed(db, event):
             db.execute("insert into seen values (?, ?, ?)", (name, event.key, event.data))
             self.attempts[name, event.id] += 1
+            self.keys.add((name, event.id, event.idempotency_key))
             attempt = self.attempts[name, event.id]
             if event.data == "invalid":
                 raise InvalidEventError("no such dish")
@@ -194,6 +199,17 @@ def test_passes_inputs_and_results_on_unchanged(shop, name):
     assert shop.run(f"large {name}", Step(name, "step", text)) == [text]
 
 
+@pytest.mark.parametrize(("kind", "phase"), [(Step, "do"), (Tcc, "try")])
+def test_retries_a_step_as_its_policy_says(shop, kind, phase):
+    step = kind("http", kind.__name__.lower(), "broken", retry={"max_attempts": 7, "max_delay_ms": 1})
+    with pytest.raises(SagaFailedError):
+        shop.run(f"policy {phase}", step)
+    assert [count for (_, seen), count in shop.attempts.items() if seen == phase] == [7]
+    for retry in ({"maxAttempts": 1}, {"max_attempts": 0}, {"initial_delay_ms": 2, "max_delay_ms": 1}, 3):
+        with shop.connect() as db, raises("CONFIG_INVALID", "retry"):
+            submit(db, [kind("http", "step", retry=retry)], id="invalid")
+
+
 def test_ignores_the_order_of_keys_in_a_repeated_start(shop):
     for order in ({"a": 1, "b": 2}, {"b": 2, "a": 1}):
         assert shop.run("reordered", Step("http", "step", order)) == [order]
@@ -230,7 +246,8 @@ def test_publishes_the_end_of_transactions_that_were_submitted_while_the_server_
     shop.server.close()
     with shop.connect(shop.other) as db, db:
         submit(db, [Step("http", "step", "refuse")], id="down refused", publish_to="ends")
-        submit(db, [Step("misspelled", "step")], id="down invalid", publish_to="ends")
+        invalid = {"steps": [{"service": "no name", "action": "step"}], "publishTo": "ends"}
+        start_saga(db, "transaction", invalid, id="down invalid")
         submit(db, [Step("http", "step")], id="down late", publish_to="ends", timeout_ms=1)
     shop.server.start()
     type, data = shop.end_of("down refused")
@@ -284,9 +301,9 @@ def test_passes_over_servers_that_are_down_or_frozen(shop):
 
 @pytest.mark.parametrize(
     "steps",
-    [[], [Step("http://169.254.169.254", "a")], [Step("http", "../admin")], [Step("constructor", "a")]],
+    [[], [Step("http://169.254.169.254", "a")], [Step("http", "../admin")]],
 )
-def test_refuses_steps_outside_the_configuration(shop, steps):
+def test_refuses_steps_that_name_an_address(shop, steps):
     with raises("PAYLOAD_INVALID"):
         shop.client.submit(steps, id="refused")
     with raises("SAGA_NOT_FOUND"):
@@ -310,6 +327,11 @@ def test_delivers_events_in_order_with_retries_and_dead_letters(shop):
     listed = json.dumps(json.loads(subprocess.run(command, capture_output=True).stdout))
     assert listed.count("no such dish") >= 2 and listed.count("the log of the service") >= 2
     assert "hunter2" not in listed
+
+    retry = [*CLI, "dead-letters", "retry", "--all", "--store", f"sqlite:{shop.file}"]
+    subprocess.run(retry, check=True, capture_output=True)
+    until(lambda: all(shop.attempts[name, "own invalid"] == 2 for name in NAMES))
+    assert len(shop.keys) == len({key for *_, key in shop.keys}) == 2 * 2 * len(sent)
 
 
 def test_a_transaction_survives_a_kill_of_the_server(shop):

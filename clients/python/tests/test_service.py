@@ -6,18 +6,29 @@ import json
 import threading
 from contextlib import nullcontext
 from functools import partial
+from typing import get_args
 
 import psycopg
 import psycopg_pool
 import pytest
 import sqlalchemy
 import thriftpy2
-from django.db import connections
+from django.db import connections, transaction
 from support import TOKEN, free_port, is_listening, on, raises, serve_thrift, until
 from thriftpy2.rpc import client_context, make_aio_server, make_server
 from thriftpy2.transport import TBufferedTransportFactory, TFramedTransportFactory
 
-from holdfast_client import Service, aio
+from holdfast_client import (
+    Event,
+    HoldfastError,
+    Service,
+    StepCall,
+    StepContext,
+    StepPhase,
+    StepRefusedError,
+    aio,
+    publish,
+)
 from holdfast_client import django as holdfast_django
 from holdfast_client._wire import IDL
 from holdfast_client.thrift import extend
@@ -188,8 +199,60 @@ def test_blames_a_handler_that_loses_its_connection_three_times_in_a_row(stack):
 @on("plain", "session")
 def test_does_not_let_a_retry_confirm_a_handler_that_has_committed_by_itself(stack):
     with pytest.raises(IDL.Failed) as caught:
-        call(stack.service(do=lambda db, *_: db.commit()))
+        call(stack.service(do=lambda db, *_: stack.execute(db, "commit")))
     assert caught.value.code == "TRANSACTION_ENDED"
+
+
+@on("plain-psycopg2")
+@pytest.mark.parametrize("is_wrapped", [False, True])
+@pytest.mark.parametrize("phase", ["do", "compensate"])
+@pytest.mark.parametrize("inner", ["refused", "stale", "missing", "unreadable", "invalid"])
+def test_an_inner_error_does_not_prove_that_a_step_had_no_effect(stack, inner, phase, is_wrapped):
+    def refuse(*_):
+        raise StepRefusedError("no")
+
+    other = with_step(Service("other", stack.connect, token=None), refuse)
+    with raises("STEP_REFUSED"):
+        other.run_step("a", StepCall("s", "a", "do", 2))
+
+    def work(db, _, context):
+        if context.phase != phase:
+            return
+        try:
+            {
+                "refused": lambda: other.run_step("a", StepCall("new", "a", "do", 1)),
+                "stale": lambda: other.run_step("a", StepCall("s", "a", "do", 1)),
+                "missing": lambda: other.run_step("b", StepCall("s", "b", "do", 2)),
+                "unreadable": lambda: Event.from_payload("{", topic="t", id="1"),
+                "invalid": lambda: publish(db, "t", "e", {1}, key="k"),
+            }[inner]()
+        except HoldfastError as error:
+            assert error.outcome == "not-applied"
+            raise RuntimeError("the card is charged") if is_wrapped else error  # noqa: B904
+
+    handler = extend(stack.service(do=work, compensate=work))[1]
+    with pytest.raises(IDL.Failed):
+        for sent in dict.fromkeys(["do", phase]):
+            handler.holdfastStep(IDL.StepCall("a", "s", "a", sent, 1, "1"))
+
+
+@on("django-psycopg")
+def test_a_commit_hook_cannot_refuse_a_step_that_has_committed(stack):
+    def refuse():
+        raise StepRefusedError("no")
+
+    def work(db, *_):
+        stack.insert(db, 1)
+        transaction.on_commit(refuse, using=db.alias)
+
+    assert call(stack.service(do=work)).repeated
+    assert stack.counts("item") == [1]
+
+
+def test_a_step_has_the_idempotency_key_that_typescript_gives_it():
+    keys = [StepContext("order-7~k", "1:é", phase, 1).idempotency_key for phase in get_args(StepPhase)]
+    assert keys[0] == "ff0128d0-f02c-8d99-b831-adb8a167480f"
+    assert len(set(keys)) == 4  # a step has either `do` or `try`
 
 
 def test_refuses_definitions_that_cannot_work():

@@ -1,7 +1,9 @@
 import enum
 import pickle
 import sqlite3
+import uuid
 from contextlib import closing, nullcontext, suppress
+from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from types import SimpleNamespace
 
@@ -230,10 +232,28 @@ def test_stores_the_value_of_a_string_enum(stack):
     assert stack.sql("select topic from holdfast_outbox") == [("order.placed",)]
 
 
-@pytest.mark.parametrize("value", [2**53, float("inf"), {1: 2}, {1}, b"x", Decimal(1)])
+@pytest.mark.parametrize("value", [2**53, float("inf"), {1: 2}, {1}, b"x", Decimal("NaN"), Decimal("1e9999")])
 def test_refuses_a_payload_that_would_change(value):
     with closing(sqlite3.connect(":memory:")) as db, raises("PAYLOAD_INVALID", r"\$\.data\.a\[0\]"):
         publish(db, "t", "e", {"a": [value]}, key="k")
+
+
+@on("plain-sqlite3")
+def test_publishes_the_values_of_orms_as_strings(stack):
+    id, berlin = uuid.UUID(int=255), timezone(timedelta(hours=2))
+    written = [
+        (id, "00000000-0000-0000-0000-0000000000ff"),
+        (Decimal("19.90"), "19.90"),
+        (Decimal("1E+2"), "100"),
+        (date(2026, 5, 1), "2026-05-01"),
+        (time(9, 30), "09:30:00"),
+        (datetime(2026, 5, 1, 9, 30), "2026-05-01T09:30:00"),
+        (datetime(2026, 5, 1, 9, 30, 0, 5, berlin), "2026-05-01T07:30:00.000005Z"),
+    ]
+    values, texts = map(list, zip(*written, strict=True))
+    with stack.transaction() as db:
+        publish(db, "t", "e", {"row": values}, key=id, id=id)
+        assert published(db) == [Event("t", "e", {"row": texts}, str(id), str(id))]
 
 
 def test_refuses_a_reserved_header():

@@ -5,6 +5,7 @@ from contextlib import closing
 from datetime import datetime
 from decimal import Decimal
 from typing import Any, TypedDict
+from uuid import uuid4
 
 import psycopg
 from django.db import connection
@@ -62,7 +63,8 @@ class Order(TypedDict):
 
 def right_payloads(session: Session, order: Order, row: dict[str, Any]) -> None:
     publish(session, "t", "e", {"order": order, "rows": [row], "mixed": [1, "a", None]}, key="k")
-    submit(session, [Step("a", "b", order)], id="a", publish_to="t")
+    publish(session, "t", "e", {"price": Decimal(1), "at": [datetime.now()]}, key=uuid4())
+    submit(session, [Step("a", "b", order, retry={"max_attempts": 3})], id="a", publish_to="t")
     once(session, "k", lambda: order, input=row)
 
 
@@ -92,8 +94,9 @@ async def wrong(session: Session, async_session: AsyncSession) -> None:
     publish(async_session, "t", "e", 1, key="k")  # type: ignore[arg-type]
     await aio.publish(session, "t", "e", 1, key="k")  # type: ignore[arg-type]
     aio.publish(async_session, "t", "e", 1, key="k")  # type: ignore[unused-coroutine]
-    publish(session, "t", "e", datetime.now(), key="k")  # type: ignore[arg-type]
-    publish(session, "t", "e", {"price": Decimal(1)}, key="k")  # type: ignore[dict-item]
+    publish(session, "t", "e", {1, 2}, key="k")  # type: ignore[arg-type]
+    once(session, "k", lambda: Decimal(1))  # type: ignore[arg-type, return-value]
+    Step("a", "b", retry={"maxAttempts": 3})  # type: ignore[arg-type]
     publish(session, "t", "e", 1, key=1)  # type: ignore[arg-type]
     publish(session, "t", "e", 1)  # type: ignore[call-arg]
     check_fence(session, "a")  # type: ignore[arg-type]

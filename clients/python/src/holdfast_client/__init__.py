@@ -5,8 +5,8 @@ from ._barrier import StepCall, StepContext, StepOutcome, StepPhase
 from ._connect import blocking
 from ._http import Service
 from ._inbox import Event
-from ._starts import Step, Tcc
-from ._types import Connection, Json
+from ._starts import Retry, Step, Tcc
+from ._types import Connection, Json, Payload
 from ._versions import next_version
 from .errors import (
     DataErasedError,
@@ -59,6 +59,8 @@ __all__ = [
     "LockNotAcquiredError",
     "MissingTablesError",
     "Outcome",
+    "Payload",
+    "Retry",
     "SagaFailedError",
     "SagaIdTakenError",
     "SagaNotFoundError",

@@ -16,10 +16,10 @@ from dataclasses import dataclass, field
 from typing import Any, Literal
 
 from ._checks import check, is_count, is_name, is_one_of
-from ._coroutines import finish
 from ._database import Database
 from ._driver_errors import store_error
 from ._json import encode_json
+from ._keys import key_of
 from .errors import InvalidArgumentError, StepOrderError, StepRefusedError, error_of
 
 StepPhase = Literal["do", "compensate", "try", "confirm", "cancel"]
@@ -64,6 +64,11 @@ class StepContext(StepCall):
 
     forward: Any = None
 
+    @property
+    def idempotency_key(self) -> str:
+        """A UUID for a call to another system. All attempts share it, and each phase has its own."""
+        return key_of("\n".join([self.saga, self.step, "do" if self.phase == "try" else self.phase]))
+
 
 @dataclass(frozen=True)
 class StepOutcome:
@@ -86,30 +91,22 @@ class Barrier:
         self._table = db.table(schema, "idempotency_record")
         self._scope = participant_scope(name)
 
-    async def run(
-        self, call: StepCall, work: Callable[[StepContext], object]
-    ) -> StepOutcome | StepRefusedError:
-        """Runs `work` in the open transaction, unless the call ran before.
+    async def run(self, call: StepCall, work: Callable[[StepContext], object]) -> StepOutcome:
+        """Runs `work` in the open transaction, unless the call ran before."""
+        async with self._db.savepoint():  # its end fails if the work has ended or broken the transaction
+            verdict = await self._enter(call)
+            if isinstance(verdict, StepOutcome):
+                return verdict
+            result = await self._db.run_work(lambda: work(verdict))
+            return StepOutcome("done", await self._store_result(call, result))
 
-        A refusal rolls back the writes of `work`. It is returned, so that the caller commits its record.
+    async def refuse(self, call: StepCall, refusal: StepRefusedError) -> StepOutcome | None:
+        """Records the refusal of a `do` or `try`, after its transaction was rolled back.
+
+        A duplicate call may have succeeded since that rollback. In that case, returns the duplicate's result.
         """
-        db = self._db
-        verdict = None
-        try:
-            async with db.savepoint():
-                verdict = await self._enter(call)
-                if isinstance(verdict, StepOutcome):
-                    return verdict
-                result = await finish(work(verdict), db.is_async)
-                return StepOutcome("done", await self._store_result(call, result))
-        except StepRefusedError as refusal:
-            refusal.details = _sendable_details(refusal)
-            if verdict is None or call.phase not in ("do", "try"):
-                raise
-            # The rollback released the lock on the saga's row, so a duplicate call may have succeeded since
-            # then. In that case, return the duplicate's result.
-            verdict = await self._enter(call, _encode_refusal(refusal))
-            return verdict if isinstance(verdict, StepOutcome) else refusal
+        verdict = await self._enter(call, _encode_refusal(refusal))
+        return verdict if isinstance(verdict, StepOutcome) else None
 
     async def _enter(self, call: StepCall, refusal: str | None = None) -> StepContext | StepOutcome:
         """Records the call. Returns a context if the work must run."""
@@ -203,7 +200,7 @@ def _decide(call: StepCall, is_first: bool, found: Mapping[str, str | None]) -> 
     return StepContext(call.saga, call.step, phase, call.epoch, json.loads(forward))
 
 
-def _sendable_details(refusal: StepRefusedError) -> dict[str, Any]:
+def sendable_details(refusal: StepRefusedError) -> dict[str, Any]:
     """A refusal is a decision, and must reach the saga whatever its details are. A Decimal becomes text."""
     try:
         details: dict[str, Any] = json.loads(json.dumps(refusal.details, default=str))

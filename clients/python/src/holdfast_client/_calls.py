@@ -15,9 +15,9 @@ from typing import Any, Literal, NamedTuple, TypeVar
 from ._checks import TEN_YEARS_MS, check, is_count, is_name
 from ._connections import Connections
 from ._coroutines import sleep
-from ._json import encode_json, payload_invalid
+from ._json import encode_payload, payload_invalid
 from ._starts import INPUT_LIMIT_BYTES, Step, Tcc, declare
-from ._types import Json
+from ._types import Payload
 from .errors import SagaFailedError, SagaPendingError, SagaStuckError, UnavailableError
 
 T = TypeVar("T")
@@ -131,7 +131,7 @@ class Calls:
             await self._pause(0.25, deadline)  # a crowded server answers without waiting
 
     async def start_saga(
-        self, name: str, input: Json = None, *, id: str | None = None, timeout_ms: int | None = None
+        self, name: str, input: Payload = None, *, id: str | None = None, timeout_ms: int | None = None
     ) -> str:
         """Starts a saga that a TypeScript process offers with `serveThrift`, and returns the saga's id.
 
@@ -143,7 +143,7 @@ class Calls:
             id is None or is_name("id", id, 380),
             timeout_ms is None or is_count("timeout_ms", timeout_ms, 1, TEN_YEARS_MS),
         )
-        text = encode_json("input", input, INPUT_LIMIT_BYTES)
+        text = encode_payload("input", input, INPUT_LIMIT_BYTES)
         return str(await self.call("startSaga", name=name, id=id, inputJson=text, timeoutMs=timeout_ms))
 
     async def read_saga(self, id: str, *, wait_timeout_ms: int = 0) -> Saga:
@@ -158,7 +158,7 @@ class Calls:
         return Saga(saga.id, saga.name, saga.state, output, saga.message, saga.step, saga.reason, details)
 
     async def signal_saga(
-        self, id: str, name: str, payload: Json = None, *, signal_id: str | None = None
+        self, id: str, name: str, payload: Payload = None, *, signal_id: str | None = None
     ) -> bool:
         """Sends a signal, at most once for each `signal_id`. Returns False if the saga has ended."""
         check(
@@ -167,7 +167,7 @@ class Calls:
             is_name("name", name, 600),
             signal_id is None or is_name("signal_id", signal_id, 400),
         )
-        text = encode_json("payload", payload, INPUT_LIMIT_BYTES)
+        text = encode_payload("payload", payload, INPUT_LIMIT_BYTES)
         return bool(await self.call("signalSaga", id=id, name=name, signalId=signal_id, payloadJson=text))
 
     async def cancel(self, id: str) -> bool:

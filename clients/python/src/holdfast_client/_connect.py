@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine
+from collections.abc import AsyncIterator, Callable, Coroutine
+from contextlib import asynccontextmanager
 from functools import wraps
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
@@ -10,7 +11,9 @@ from ._coroutines import run_blocking
 from ._database import Database, translated
 from ._driver_errors import is_from
 from ._drivers import Asyncpg, Psycopg, Sqlite
+from ._loan import in_use, target_of
 from ._orms import Django, SqlAlchemy
+from ._turns import take_turn
 from ._types import AsyncConnection, Connection
 from .errors import UnsupportedError
 
@@ -23,7 +26,11 @@ def blocking(
 ) -> Callable[Concatenate[Connection, P], T]:
     @wraps(logic)
     def call(db: Connection, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return run_blocking(logic(run_blocking(opened(db, is_async=False)), *args, **kwargs))
+        async def run() -> T:
+            async with _joined(db, is_async=False) as joined:
+                return await logic(joined, *args, **kwargs)
+
+        return run_blocking(run())
 
     return call
 
@@ -33,16 +40,20 @@ def awaitable(
 ) -> Callable[Concatenate[AsyncConnection, P], Coroutine[Any, Any, T]]:
     @wraps(logic)
     async def call(db: AsyncConnection, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return await logic(await opened(db, is_async=True), *args, **kwargs)
+        async with _joined(db, is_async=True) as joined:
+            return await logic(joined, *args, **kwargs)
 
     return call
 
 
-async def opened(given: object, *, is_async: bool) -> Database:
-    db = database_of(given, is_async)
-    with translated():
-        await db.open()
-    return db
+@asynccontextmanager
+async def _joined(given: object, *, is_async: bool) -> AsyncIterator[Database]:
+    with in_use(given):
+        db = database_of(target_of(given), is_async)
+        async with take_turn(db.identity, is_async, db.has_begun) as db.guard:
+            with translated():
+                await db.open()
+            yield db
 
 
 def database_of(given: Any, is_async: bool) -> Database:

@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import threading
 import time
-from collections.abc import Coroutine
-from contextlib import AsyncExitStack
+from collections.abc import Coroutine, Iterator
+from contextlib import AsyncExitStack, contextmanager
 from typing import Any, TypeVar, cast
 
 from ._checks import invalid
@@ -41,6 +42,37 @@ async def sleep(seconds: float, is_async: bool) -> None:
         await asyncio.sleep(seconds)
     else:
         time.sleep(seconds)
+
+
+def current_runner() -> object:
+    """Returns the current task, or without an event loop the id of the thread."""
+    try:
+        return asyncio.current_task()
+    except RuntimeError:
+        return threading.get_ident()
+
+
+class InFlight:
+    """Counts the operations that tasks or threads are running."""
+
+    def __init__(self) -> None:
+        self._tokens: set[object] = set()
+
+    @property
+    def is_busy(self) -> bool:
+        return bool(self._tokens)
+
+    @contextmanager
+    def count(self) -> Iterator[None]:
+        self._tokens.add(token := object())
+        try:
+            yield
+        finally:
+            self._tokens.remove(token)
+
+    async def drained(self, is_async: bool) -> None:
+        while self.is_busy:
+            await sleep(0.002, is_async)
 
 
 async def finish(result: Any, is_async: bool) -> Any:

@@ -5,13 +5,16 @@ from __future__ import annotations
 import re
 import uuid
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
 from itertools import count
 from typing import Any
 
 from ._checks import check, is_name, plain
+from ._coroutines import finish
 from ._driver_errors import code_of, store_error
+from ._loan import Loan
+from ._turns import Turn
 from .errors import HoldfastError, TransactionStateError, UnsupportedError
 
 Rows = list[tuple[Any, ...]]
@@ -27,9 +30,17 @@ class Database(ABC):
     is_postgres = False
     placeholder = "%s"
     """`%s`, `?`, or `$` for numbered placeholders."""
+    guard: Loan | Turn
+    """A `Loan` in the transaction of a `Service`, and a `Turn` in that of the application."""
+    has_run_work = False
 
     def __init__(self, given: Any) -> None:
         self.given = given
+
+    @property
+    def identity(self) -> object:
+        """The same object for all proxies of one connection or session."""
+        return self.given
 
     @property
     def now_ms(self) -> str:
@@ -63,9 +74,47 @@ class Database(ABC):
                 " first (Django: transaction.atomic(); asyncpg: connection.transaction())"
             )
 
+    async def run_work(self, work: Callable[[], object]) -> Any:
+        """Calls the application's function. Afterwards, none of its statements is in flight."""
+        self.has_run_work = has_failed = True
+        try:
+            result = await finish(work(), self.is_async)
+            has_failed = False
+            return result
+        finally:
+            await self.guard.work_ended(has_failed)
+
     @asynccontextmanager
     async def savepoint(self) -> AsyncIterator[None]:
         """Rolls back all writes of the block if it raises."""
+        turn = self.guard if isinstance(self.guard, Turn) else None
+        if turn is not None:
+            turn.begin_savepoint()
+            await self._watch(turn)
+        try:
+            async with self._savepoint():
+                yield
+        except BaseException as error:
+            if turn is None or not turn.has_bystanders:
+                raise
+            turn.refuse_if_late()
+            await self._abort()
+            message = "another task has used the connection during work that failed; roll back"
+            raise TransactionStateError(message, code="TRANSACTION_ABORTED") from error
+
+    async def _abort(self) -> None:
+        """Keeps the transaction from committing. After a rollback, later statements could autocommit."""
+        if not self.is_postgres:
+            return await self._roll_back_quietly()
+        with suppress(HoldfastError):
+            await self.run("select 'Holdfast has aborted this transaction'::int")
+
+    async def _watch(self, turn: Turn) -> None:
+        """Makes an asynchronous library report its statements."""
+        return
+
+    @asynccontextmanager
+    async def _savepoint(self) -> AsyncIterator[None]:
         name = f"holdfast_{uuid.uuid4().hex}"
         await self.run(f"savepoint {name}")
         try:

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
 from typing import Any
 
 from ._coroutines import settle
-from ._database import Database, Rows
+from ._database import Database, Rows, translated
 from ._driver_errors import is_from
+from ._turns import Turn
+from ._watch import watch_asyncpg, watch_psycopg
 from .errors import UnsupportedError
 
 # PGTransactionStatusType of libpq.
@@ -77,6 +80,10 @@ class Psycopg(_Dbapi):
         info = self.given.info
         return info.host, info.port, info.dbname
 
+    async def _watch(self, turn: Turn) -> None:
+        if self.is_async:
+            watch_psycopg(self.identity)
+
     def _cursor(self) -> Any:
         if is_from(self.given, "psycopg2"):
             return self.given.cursor()
@@ -96,8 +103,30 @@ class Asyncpg(Database):
     is_postgres = True
     placeholder = "$"
 
+    @property
+    def identity(self) -> object:
+        return getattr(self.given, "_con", self.given)  # a pool hands out a proxy
+
     def has_begun(self) -> bool:
         return bool(self.given.is_in_transaction())
+
+    @asynccontextmanager
+    async def transaction(self) -> AsyncIterator[None]:
+        """After a plain BEGIN, asyncpg would refuse the application's nested transactions."""
+        transaction = self.given.transaction()
+        with translated():
+            await transaction.start()
+        try:
+            yield
+        except BaseException:
+            with suppress(Exception):  # a failed rollback must not hide the original error
+                await transaction.rollback()
+            raise
+        with translated():
+            await transaction.commit()
+
+    async def _watch(self, turn: Turn) -> None:
+        watch_asyncpg(self.identity)
 
     async def address(self) -> object:
         """asyncpg does not tell its database, so each connection counts as another one."""

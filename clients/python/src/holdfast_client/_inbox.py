@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
-from ._checks import TEN_YEARS_MS, check, is_count, is_name
-from ._coroutines import finish
+from ._checks import TEN_YEARS_MS, check, invalid, is_count, is_name
 from ._database import DEFAULT_SCHEMA, Database
+from ._keys import key_of
 from ._migrate import begin_write, check_version
 from .errors import InvalidEventError
 
@@ -18,7 +18,7 @@ EVENT_RETENTION_MS = 7 * 86_400_000
 
 @dataclass(frozen=True)
 class Event:
-    """A published event. `topic` and `id` identify it."""
+    """A published event. `topic` and `id` identify it. `key` only orders, and many events can share it."""
 
     topic: str
     type: str
@@ -26,6 +26,15 @@ class Event:
     id: str
     key: str | None = None
     headers: Mapping[str, str] = field(default_factory=dict)
+    consumer: str | None = field(default=None, kw_only=True, compare=False)
+    """The name of the service or consumer that is handling the event."""
+
+    @property
+    def idempotency_key(self) -> str:
+        """A UUID for a call to another system. All deliveries of this event to this consumer share it."""
+        if self.consumer is None:
+            raise invalid("idempotency_key", "the event has no consumer; use it in a handler")
+        return key_of("\0".join([self.consumer, self.topic, self.id]))
 
     @classmethod
     def from_payload(
@@ -79,7 +88,7 @@ async def handle(
             retention_ms,
         )
         if is_new:
-            await finish(work(event), db.is_async)
+            await db.run_work(lambda: work(replace(event, consumer=consumer)))
     return bool(is_new)
 
 

@@ -6,21 +6,32 @@ import json
 import math
 import re
 from collections.abc import Iterator
+from datetime import date, datetime, time, timezone
+from decimal import Decimal
+from uuid import UUID
 
 from ._checks import UNSTORABLE
 from .errors import InvalidArgumentError
 
+_AS_TEXT = (UUID, Decimal, date, time)
+_EXPONENT_MAX = 1_000
 
-def encode_json(subject: str, value: object, limit_bytes: int) -> str:
+
+def encode_payload(subject: str, value: object, limit_bytes: int) -> str:
+    """Encodes a value for another service. Unlike `encode_json`, it writes the values of ORMs as text."""
+    return encode_json(subject, value, limit_bytes, _AS_TEXT)
+
+
+def encode_json(subject: str, value: object, limit_bytes: int, as_text: tuple[type, ...] = ()) -> str:
     """Encodes a value as JSON.
 
     Raises PAYLOAD_INVALID if JSON would lose or change a part of the value. The error names that part's path.
     """
     try:
-        issue = next(_issues(value, "$"), None)
+        issue = next(_issues(value, "$", as_text), None)
         if issue is not None:
             raise payload_invalid(subject, *issue)
-        text = json.dumps(value, ensure_ascii=False, separators=(",", ":"))
+        text = json.dumps(value, ensure_ascii=False, separators=(",", ":"), default=_text_of)
     except RecursionError:
         raise payload_invalid(subject, "$", "the value contains itself or is nested too deeply") from None
     size = len(text.encode())
@@ -43,7 +54,15 @@ def payload_invalid(subject: str, path: str, message: str) -> InvalidArgumentErr
     )
 
 
-def _issues(value: object, path: str) -> Iterator[tuple[str, str]]:
+def _text_of(value: UUID | Decimal | date | time) -> str:
+    if isinstance(value, datetime) and value.utcoffset() is not None:
+        return value.astimezone(timezone.utc).isoformat().removesuffix("+00:00") + "Z"
+    if isinstance(value, (date, time)):
+        return value.isoformat()
+    return format(value, "f") if isinstance(value, Decimal) else str(value)
+
+
+def _issues(value: object, path: str, as_text: tuple[type, ...]) -> Iterator[tuple[str, str]]:
     if isinstance(value, str):
         if UNSTORABLE.search(value):
             yield path, "text contains a NUL character or a surrogate"
@@ -55,7 +74,7 @@ def _issues(value: object, path: str) -> Iterator[tuple[str, str]]:
             yield path, f"{value} cannot be encoded as JSON"
     elif isinstance(value, (list, tuple)):
         for index, item in enumerate(value):
-            yield from _issues(item, f"{path}[{index}]")
+            yield from _issues(item, f"{path}[{index}]", as_text)
     elif isinstance(value, dict):
         for name, member in value.items():
             if not isinstance(name, str):
@@ -63,7 +82,9 @@ def _issues(value: object, path: str) -> Iterator[tuple[str, str]]:
                 continue
             is_word = re.fullmatch(r"[A-Za-z_$][\w$]*", name, re.ASCII)
             member_path = f"{path}.{name}" if is_word else f"{path}[{json.dumps(name)}]"
-            yield from _issues(name, member_path)
-            yield from _issues(member, member_path)
-    elif value is not None:
+            yield from _issues(name, member_path, as_text)
+            yield from _issues(member, member_path, as_text)
+    elif isinstance(value, Decimal) and not (value.is_finite() and abs(value.adjusted()) <= _EXPONENT_MAX):
+        yield path, f"a Decimal must be finite, with an exponent within ±{_EXPONENT_MAX}"
+    elif value is not None and not isinstance(value, as_text):
         yield path, f"an instance of {type(value).__name__} cannot be encoded as JSON; convert it first"

@@ -10,7 +10,6 @@ from decimal import Decimal
 from typing import Any
 
 from ._checks import TEN_YEARS_MS, check, is_count, is_name
-from ._coroutines import finish
 from ._database import DEFAULT_SCHEMA, Database
 from ._driver_errors import store_error
 from ._json import encode_json
@@ -29,7 +28,7 @@ _ALL_CALLERS: Any = object()
 async def once(
     db: Database,
     /,
-    key: str,
+    idempotency_key: str,
     work: Callable[[], Json | Awaitable[Json]],
     *,
     scope: str = _ALL_CALLERS,
@@ -37,7 +36,7 @@ async def once(
     retention_ms: int = _RETENTION_MS,
     schema: str = DEFAULT_SCHEMA,
 ) -> Any:
-    """Runs `work()` in your open transaction, unless `key` has committed before. Returns the stored result.
+    """Runs `work()` in your open transaction, unless the key has committed before. Returns its result.
 
     `scope` is the owner of the key, such as a user. Without it, one user could read another's result by
     guessing a key. A concurrent call with the same key waits for this transaction. If `work` raises, its
@@ -48,13 +47,13 @@ async def once(
     """
     check(
         "once",
-        is_name("key", key, 400),
+        is_name("idempotency_key", idempotency_key, 400),
         callable(work) or "work must be a function",
         scope is _ALL_CALLERS or is_name("scope", scope, 160),
         is_count("retention_ms", retention_ms, 1_000, TEN_YEARS_MS),
     )
     digest = _hash_of(input)
-    record = ("once", key, "" if scope is _ALL_CALLERS else scope)
+    record = ("once", idempotency_key, "" if scope is _ALL_CALLERS else scope)
     table, where = db.table(schema, "idempotency_record"), "where scope = ? and id = ? and phase = ?"
     await begin_write(db, "once", schema)
     async with db.savepoint():
@@ -66,7 +65,7 @@ async def once(
             retention_ms,
         )
         if is_new:
-            result = _encode("result of once", await finish(work(), db.is_async), _RESULT_LIMIT_BYTES)
+            result = _encode("result of once", await db.run_work(work), _RESULT_LIMIT_BYTES)
             await db.run(f"update {table} set result = ? {where}", f"{digest} {result}", *record)
             return _decode(result)
         rows = await db.run(f"select result from {table} {where}", *record)

@@ -6,15 +6,18 @@ plain SQL would keep that state after a rollback, so each ORM uses its own savep
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import AbstractContextManager, asynccontextmanager, nullcontext
 from importlib import import_module
 from typing import Any
 
-from ._coroutines import enter, settle
+from ._coroutines import settle
 from ._database import Database, Rows, ended_by_work
-from ._driver_errors import store_error
+from ._driver_errors import code_of, store_error
 from ._drivers import enter_sqlite
+from ._sessions import COMMIT_HOOKS, TRANSACTION_HOOKS, mark_commit_hooks, muted
+from ._turns import Turn
+from ._watch import watch_sqlalchemy
 from .errors import UnsupportedError
 
 
@@ -23,6 +26,10 @@ class Django(Database):
         self.is_postgres = _is_postgres(self.given.vendor)
         self._refuse_aborted()
         self.given.ensure_connection()
+
+    @property
+    def identity(self) -> object:
+        return self.given.connection  # `django.db.connection` is one proxy for all threads
 
     def has_begun(self) -> bool:
         # TestCase wraps each test in a transaction. Django's own `durable=True` ignores that one too.
@@ -42,7 +49,7 @@ class Django(Database):
             yield
 
     @asynccontextmanager
-    async def savepoint(self) -> AsyncIterator[None]:
+    async def _savepoint(self) -> AsyncIterator[None]:
         with self._atomic():
             yield
             self._refuse_aborted()  # Django would roll back silently
@@ -71,6 +78,11 @@ class SqlAlchemy(Database):
         self.is_async = hasattr(given, "run_sync")
         self._is_session = hasattr(given, "flush")
 
+    @property
+    def identity(self) -> Any:
+        """The synchronous session or connection, also behind an asynchronous one."""
+        return _synchronous(self.given)
+
     async def open(self) -> None:
         dialect = (await self._connection()).dialect
         self.is_postgres = _is_postgres(dialect.name)
@@ -85,34 +97,61 @@ class SqlAlchemy(Database):
 
     def _is_flushing(self) -> bool:
         """A flush is not reentrant. SQLAlchemy's autoflush reads the same flag, which has no public name."""
-        session = self.given() if callable(self.given) else self.given  # a scoped session
-        return bool(getattr(getattr(session, "sync_session", session), "_flushing", False))
+        return bool(getattr(self.identity, "_flushing", False))
 
     def has_begun(self) -> bool:
         return bool(self.given.in_transaction())
 
+    async def _watch(self, turn: Turn) -> None:
+        if self.is_async:
+            for target in (self.identity, _synchronous(await self._connection())):
+                turn.connections[id(target)] = target
+                watch_sqlalchemy(target)
+
     @asynccontextmanager
-    async def savepoint(self) -> AsyncIterator[None]:
+    async def _savepoint(self) -> AsyncIterator[None]:
         if self._is_flushing():
             raise UnsupportedError(
                 "Holdfast cannot open a savepoint during a flush; call it outside the hook"
             )
-        async with AsyncExitStack() as stack:
-            nested = await enter(stack, self.given.begin_nested(), self.is_async)
-            await self._connection()  # a Session sends SAVEPOINT only when it is asked for its connection
-            try:
-                yield
-            except Exception as error:
-                if self.given.in_nested_transaction():
-                    raise
-                raise ended_by_work() from error
-            if not self.given.in_nested_transaction():
-                raise ended_by_work()
-            # The savepoint is inactive if a flush failed and the application caught the error.
+        await self.flush()
+        root = self.identity.get_transaction()
+        drop_commit_hooks = mark_commit_hooks(self.identity) if self._is_session else lambda: None
+        nested = await self._begin_nested()
+        try:
+            yield
+            # The savepoint is inactive if the work has ended the transaction, or has caught a failed flush.
             if not nested.is_active:
                 raise store_error("TRANSACTION_ABORTED")
             if self.is_postgres:
                 await self.run("select 1")  # fails if the work has caught an SQL error
+            await self.flush()
+        except BaseException as error:
+            if self.identity.get_transaction() is not root:
+                raise ended_by_work() from error
+            drop_commit_hooks()
+            await self._end_nested(nested.rollback)
+            raise
+        await self._end_nested(nested.commit)
+
+    async def _begin_nested(self) -> Any:
+        around = self.identity.get_nested_transaction()
+        with self._muted(TRANSACTION_HOOKS):
+            nested = await settle(self.given.begin_nested())
+            await self._connection()  # a Session sends SAVEPOINT only when it is asked for its connection
+        if self._is_session:
+            self.identity._nested_transaction = around  # `in_nested_transaction()` reads it
+        return nested
+
+    async def _end_nested(self, end: Callable[[], object]) -> None:
+        try:
+            with self._muted(TRANSACTION_HOOKS):
+                await settle(end())
+        except Exception as error:
+            await self._roll_back_quietly()  # the caller must not be able to commit partial writes
+            if code_of(error) == "TRANSACTION_STATE":  # the savepoint is gone after a COMMIT in plain SQL
+                raise ended_by_work() from error
+            raise
 
     async def _connection(self) -> Any:
         connection = await settle(self.given.connection()) if self._is_session else self.given
@@ -122,7 +161,7 @@ class SqlAlchemy(Database):
 
     async def _enter(self) -> bool:
         connection = await self._connection()
-        pooled = getattr(connection, "sync_connection", connection).connection
+        pooled = _synchronous(connection).connection
         if self.is_postgres:
             return not getattr(pooled.dbapi_connection, "autocommit", False)
         return await enter_sqlite(self, pooled.driver_connection)
@@ -137,7 +176,16 @@ class SqlAlchemy(Database):
         return  # `open` has begun the transaction
 
     async def _end(self, how: str) -> None:
-        await settle(getattr(self.given, how)())
+        # Without the application's work, the commit has only Holdfast's records.
+        with self._muted(() if self.has_run_work else COMMIT_HOOKS):
+            await settle(getattr(self.given, how)())
+
+    def _muted(self, hooks: tuple[str, ...]) -> AbstractContextManager[None]:
+        return muted(self.identity, hooks) if self._is_session and hooks else nullcontext()
+
+
+def _synchronous(given: Any) -> Any:
+    return getattr(given, "sync_session", getattr(given, "sync_connection", given))
 
 
 def _is_postgres(name: str) -> bool:

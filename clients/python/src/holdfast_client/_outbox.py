@@ -11,9 +11,9 @@ from typing import Literal
 
 from ._checks import TEN_YEARS_MS, check, epoch_ms, is_count, is_delay, is_name, is_one_of
 from ._database import DEFAULT_SCHEMA, Database
-from ._json import encode_json, payload_invalid
+from ._json import encode_json, encode_payload, payload_invalid
 from ._migrate import begin_write
-from ._types import Json
+from ._types import Payload
 
 _OUTBOX = "default"
 _PARTITIONS = 16
@@ -29,10 +29,10 @@ async def publish(
     /,
     topic: str,
     type: str,
-    data: Json,
+    data: Payload,
     *,
-    key: str,
-    id: str | None = None,
+    key: str | uuid.UUID,
+    id: str | uuid.UUID | None = None,
     headers: Mapping[str, str] | None = None,
     delay_ms: int | datetime = 0,
     order: Literal["publish", "commit"] = "publish",
@@ -46,9 +46,10 @@ async def publish(
     Events with the same `key` keep their order, except delayed ones. `order="commit"` locks the key until
     COMMIT. The queue keeps a finished event for `retention_ms`, by default an hour.
     `delay_ms` can also be an aware `datetime`. The past means now.
+    In `data`, a UUID, a Decimal, a date or a time becomes a string.
     Raises InvalidArgumentError before it writes.
     """
-    message_id = str(uuid.uuid4()) if id is None else id
+    key, message_id = _as_text(key), _as_text(uuid.uuid4() if id is None else id)
     check(
         "publish",
         is_name("topic", topic),
@@ -60,7 +61,7 @@ async def publish(
         is_one_of("order", order, ("publish", "commit")),
         is_count("max_payload_bytes", max_payload_bytes, 1, 268_435_456),
     )
-    text = encode_json(f'event "{type}" of "{topic}"', {"type": type, "data": data}, max_payload_bytes)
+    text = encode_payload(f'event "{type}" of "{topic}"', {"type": type, "data": data}, max_payload_bytes)
     row = (_OUTBOX, _partition_of(key), message_id, topic, key, text, _headers(topic, headers, retention_ms))
     await begin_write(db, "publish", schema)
     # A Session's pending changes must lock their rows before the event gets its sequence number.
@@ -78,6 +79,10 @@ async def publish(
     into = f"{db.table(schema, 'outbox')} ({_COLUMNS}, has_random_id)"
     await db.run(f"insert into {into} values ({_MARKS}, ?)", *row, int(id is None))
     return message_id
+
+
+def _as_text(name: str | uuid.UUID) -> str:
+    return str(name) if isinstance(name, uuid.UUID) else name
 
 
 def _headers(topic: str, headers: Mapping[str, str] | None, retention_ms: int | None) -> str | None:

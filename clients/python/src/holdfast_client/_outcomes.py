@@ -32,6 +32,8 @@ class Evidence:
 
     key: object = None
     """The same for all attempts of an event, or of a phase of a step."""
+    decision: type[HoldfastError] = StepRefusedError
+    """The error with which the handler says that no retry can help."""
     has_begun: bool = False
     """True if the handler was called."""
     was_alive: bool = False
@@ -44,9 +46,7 @@ class Outcomes:
 
     def for_caller(self, error: Exception, evidence: Evidence) -> HoldfastError:
         """Returns the error to report. It never reveals the message of an unexpected error, but logs that."""
-        if isinstance(error, (StepRefusedError, StepOrderError, InvalidEventError, HandlerMissingError)):
-            return error
-        if isinstance(error, HoldfastError) and error.code == "STEP_INVALID":
+        if isinstance(error, HoldfastError) and _is_verdict(error, evidence):
             return error
         # The caller retries forever after this answer, so use it only for temporary errors.
         if self._is_outage(error, evidence):
@@ -75,6 +75,17 @@ class Outcomes:
             self._losses.clear()
         self._losses[evidence.key] = losses
         return losses < int(RULES["losses_max"])
+
+
+def _is_verdict(error: HoldfastError, evidence: Evidence) -> bool:
+    """An error proves "no effect" only for the call that raised it.
+
+    Once the handler has begun, an error can come from any call inside it. Only its own decision counts then.
+    """
+    if evidence.has_begun:
+        return isinstance(error, evidence.decision)
+    verdicts = (StepRefusedError, StepOrderError, InvalidEventError, HandlerMissingError)
+    return isinstance(error, verdicts) or error.code == "STEP_INVALID"
 
 
 def _causes_of(error: BaseException | None) -> Iterator[BaseException]:

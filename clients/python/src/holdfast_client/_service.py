@@ -10,20 +10,23 @@ import random
 import time
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import AsyncExitStack
+from functools import partial
 from typing import Any, Generic, TypeVar
 
-from ._barrier import Barrier, StepCall, StepContext, StepOutcome
+from ._barrier import Barrier, StepCall, StepContext, StepOutcome, sendable_details
 from ._checks import TEN_YEARS_MS, check, is_count, is_name, is_token, is_word
 from ._connect import database_of
 from ._coroutines import enter, settle, sleep
 from ._database import Database
 from ._driver_errors import code_of, is_retriable, store_error
 from ._inbox import Event, handle, prune_handled
+from ._loan import Loan
 from ._migrate import begin_write
 from ._outcomes import Evidence, Outcomes
 from .errors import (
     HandlerMissingError,
     HoldfastError,
+    InvalidEventError,
     StepRefusedError,
     TransactionStateError,
     UnauthorizedError,
@@ -41,6 +44,10 @@ _log = logging.getLogger("holdfast")
 _DECLARED = "the event already has a handler, or is ignored"
 _ATTEMPTS = 10
 _PRUNE_SECONDS = 600
+
+
+class _Answered(StepRefusedError):
+    """The answer of one call. If it escapes from another step, that step has not decided to refuse."""
 
 
 class _Action(Generic[Db, R]):
@@ -173,26 +180,38 @@ class BaseService(Generic[Db, R]):
         if "try" in phases and len(phases) < 3:
             raise self._missing(f'confirm or no cancel for the action "{action}"')
 
-        def missing(*_: object) -> None:
-            raise self._missing(f'phase "{call.phase}" of the action "{action}"')
+        missing = self._missing(f'phase "{call.phase}" of the action "{action}"')
+        is_forward = call.phase in ("do", "try")
+        if is_forward and call.phase not in phases:
+            raise missing
 
-        if call.phase in ("do", "try") and call.phase not in phases:
-            missing()
-        # A compensation needs no code if its step has not committed. The barrier then blocks that step.
-        work = phases.get(call.phase, missing)
+        def work(given: Callable[[], Any], context: StepContext) -> object:
+            # A compensation needs no code if its step has not committed. The barrier then blocks that step.
+            if call.phase not in phases:
+                raise missing
+            return phases[call.phase](given(), input, context)
 
-        async def run(db: Database, given: Any) -> StepOutcome | StepRefusedError:
-            barrier = Barrier(db, self._schema, self.name, self._retention_ms)
-            return await barrier.run(call, lambda context: work(given(), input, context))
-
-        answer = await self._transaction(run, evidence)
+        barrier = partial(Barrier, schema=self._schema, name=self.name, retention_ms=self._retention_ms)
+        try:
+            outcome = await self._transaction(
+                lambda db, given: barrier(db).run(call, partial(work, given)), evidence
+            )
+        except StepRefusedError as error:
+            if evidence.has_begun and isinstance(error, _Answered):
+                raise error_of("STEP_FAILED", "another step was refused", "unknown") from error
+            details, duplicate = sendable_details(error), None
+            refusal = _Answered(error.reason, details=details, message=error.message, repeated=error.repeated)
+            # The application's transaction has rolled back, as its hooks expect. The record gets its own.
+            if evidence.has_begun and is_forward:
+                duplicate = await self._transaction(lambda db, _: barrier(db).refuse(call, refusal), evidence)
+            if duplicate is None:
+                raise refusal from error
+            outcome = duplicate
         await self._prune_if_due()
-        if isinstance(answer, StepRefusedError):
-            raise answer
-        return answer
+        return outcome
 
     async def _handle_event(self, event: Event, evidence: Evidence) -> bool:
-        evidence.key = (event.topic, event.id)
+        evidence.key, evidence.decision = (event.topic, event.id), InvalidEventError
         if event.type not in self._handlers.get(event.topic, {}):
             raise self._missing(
                 f'handler for the event "{event.type}" of "{event.topic}", and does not ignore it'
@@ -204,7 +223,7 @@ class BaseService(Generic[Db, R]):
             lambda db, given: handle(
                 db,
                 event,
-                lambda _: work(given(), event),
+                lambda received: work(given(), received),
                 consumer=self.name,
                 retention_ms=self._retention_ms,
                 schema=self._schema,
@@ -221,11 +240,11 @@ class BaseService(Generic[Db, R]):
         attempt = 0
         while True:
             attempt += 1
-            lease = _Lease()
+            lease = _Lease(self._is_async)
             evidence.was_alive = False
             try:
                 async with AsyncExitStack() as stack:
-                    db = await lease.obtain(stack, self._connect, self._is_async)
+                    db = await lease.obtain(stack, self._connect)
                     async with db.transaction():
                         await begin_write(db, "Service", self._schema)
                         try:
@@ -263,8 +282,13 @@ class _Lease:
     state = "none"
     _given: Any = None
 
-    async def obtain(self, stack: AsyncExitStack, connect: Callable[[], Any], is_async: bool) -> Database:
+    def __init__(self, is_async: bool) -> None:
+        self._is_async = is_async
+        self._loan = Loan(is_async)
+
+    async def obtain(self, stack: AsyncExitStack, connect: Callable[[], Any]) -> Database:
         """Treats any failure to connect as an outage, whatever the class of the error."""
+        is_async = self._is_async
         try:
             manager = connect()
             if is_async and not hasattr(manager, "__aenter__"):
@@ -273,7 +297,11 @@ class _Lease:
             check("Service", fits or f"connect must return a{'n async' if is_async else ''} context manager")
             self._given = await enter(stack, manager, is_async)
             db = database_of(self._given, is_async)
+            if callable(self._given):  # a scoped session
+                self._given = db.given
+            db.guard = self._loan
             stack.callback(db.release)
+            stack.callback(self._loan.end)
             if db.has_begun():
                 raise TransactionStateError("connect must return a connection without an open transaction")
             await db.open()
@@ -286,7 +314,7 @@ class _Lease:
 
     def hand_over(self) -> Any:
         self.state = "in use"
-        return self._given
+        return self._loan.lend(self._given)
 
 
 def invalid_call(message: str) -> HoldfastError:

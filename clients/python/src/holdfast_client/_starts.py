@@ -6,18 +6,35 @@ Python only saves a request. A worker that has the saga's definition applies the
 from __future__ import annotations
 
 import uuid
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
+from typing import TypedDict
 
-from ._checks import TEN_YEARS_MS, check, epoch_ms, is_count, is_delay, is_name, is_word
+from ._checks import INT64_MAX, TEN_YEARS_MS, check, epoch_ms, invalid, is_count, is_delay, is_name, is_word
 from ._database import DEFAULT_SCHEMA, Database
-from ._json import encode_json, payload_invalid
+from ._json import encode_payload, payload_invalid
 from ._migrate import begin_write
-from ._types import Json
+from ._types import Json, Payload
 
 INPUT_LIMIT_BYTES = 1_048_576
 _STEPS_MAX = 100
+_RETRY_OPTIONS = {
+    "max_attempts": ("maxAttempts", 1_000_000),
+    "initial_delay_ms": ("initialDelayMs", 2**31 - 1),
+    "max_delay_ms": ("maxDelayMs", 2**31 - 1),
+}
+
+
+class Retry(TypedDict, total=False):
+    """The retries of a step or a try. Attempts that find the service unavailable do not count."""
+
+    max_attempts: int
+    """Includes the first attempt. Default 5."""
+    initial_delay_ms: int
+    """The delay after the first failure, which doubles with each further one. Default 200."""
+    max_delay_ms: int
+    """Default 30,000."""
 
 
 @dataclass(frozen=True)
@@ -29,8 +46,9 @@ class Step:
 
     service: str
     action: str
-    input: Json = None
+    input: Payload = None
     compensate: bool = field(default=True, kw_only=True)
+    retry: Retry | None = field(default=None, kw_only=True)
 
 
 @dataclass(frozen=True)
@@ -39,7 +57,8 @@ class Tcc:
 
     service: str
     action: str
-    input: Json = None
+    input: Payload = None
+    retry: Retry | None = field(default=None, kw_only=True)
 
 
 async def submit(
@@ -70,7 +89,7 @@ async def start_saga(
     db: Database,
     /,
     name: str,
-    input: Json = None,
+    input: Payload = None,
     *,
     id: str | None = None,
     delay_ms: int | datetime | None = None,
@@ -95,7 +114,7 @@ async def start_saga(
         priority is None or is_count("priority", priority, 0, 1_000),
         timeout_ms is None or is_count("timeout_ms", timeout_ms, 1, TEN_YEARS_MS),
     )
-    text = encode_json(f'input of saga "{name}"', input, INPUT_LIMIT_BYTES)
+    text = encode_payload(f'input of saga "{name}"', input, INPUT_LIMIT_BYTES)
     request_id = str(uuid.uuid4())
     await begin_write(db, "start_saga", schema)
     # A Session's pending changes must lock their rows before the request gets its place in the order.
@@ -133,6 +152,16 @@ def _declare_step(subject: str, step: Step | Tcc) -> Json:
     return {
         "service": step.service,
         "action": step.action,
-        "inputJson": encode_json(f"input of {subject}", step.input, INPUT_LIMIT_BYTES),
+        "inputJson": encode_payload(f"input of {subject}", step.input, INPUT_LIMIT_BYTES),
         "kind": "tcc" if isinstance(step, Tcc) else "compensated" if step.compensate else "final",
+        **({} if step.retry is None else {"retry": _declare_retry(f"retry of {subject}", step.retry)}),
     }
+
+
+def _declare_retry(subject: str, retry: object) -> Json:
+    if not isinstance(retry, Mapping) or not retry.keys() <= _RETRY_OPTIONS.keys():
+        raise invalid(subject, f"must be a dict with any of {', '.join(_RETRY_OPTIONS)}")
+    check(subject, *(is_count(name, value, 1, _RETRY_OPTIONS[name][1]) for name, value in retry.items()))
+    if retry.get("initial_delay_ms", 0) > retry.get("max_delay_ms", INT64_MAX):
+        raise invalid(subject, "initial_delay_ms must not exceed max_delay_ms")
+    return {_RETRY_OPTIONS[name][0]: value for name, value in retry.items()}

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Mapping, Sequence
+from datetime import date, time
+from decimal import Decimal
 from typing import Any, ClassVar, Protocol, TypeAlias
+from uuid import UUID
 
 
 class _TypedDict(Protocol):
@@ -13,6 +16,9 @@ class _TypedDict(Protocol):
 
 
 Json: TypeAlias = bool | int | float | str | Sequence["Json"] | Mapping[str, "Json"] | _TypedDict | None
+
+Payload: TypeAlias = Json | UUID | Decimal | date | time | Sequence["Payload"] | Mapping[str, "Payload"]
+"""A value for another service, which receives a UUID, a Decimal, a date or a time as a string."""
 
 
 class _Commits(Protocol):

@@ -13,9 +13,9 @@ from ._checks import check, is_count, is_name, is_token
 from ._connections import Connections
 from ._coroutines import run_blocking
 from ._locks import AsyncLockGuard, Lock, LockGuard
-from ._starts import Step, Tcc
+from ._starts import Retry, Step, Tcc
 
-__all__ = ["AsyncClient", "Client", "DecodedId", "Lock", "Saga", "Step", "Tcc"]
+__all__ = ["AsyncClient", "Client", "DecodedId", "Lock", "Retry", "Saga", "Step", "Tcc"]
 
 P = ParamSpec("P")
 T = TypeVar("T")

@@ -78,7 +78,7 @@ class MissingTablesError(HoldfastError):
 
 
 class TransactionStateError(HoldfastError):
-    """Your code has ended the transaction too early, or has caught an SQL error. Roll back."""
+    """Your code has ended the transaction, has used it too late, or has caught an SQL error. Roll back."""
 
     codes = ("TRANSACTION_STATE", "TRANSACTION_ABORTED")
 

@@ -108,6 +108,7 @@ service Holdfast {
    * Starts a saga. Repeating the call with the same `id` does not start a second saga. `holdfast serve` offers the saga
    * "transaction", whose input is {"steps": [{"service", "action", "input", "kind": "compensated", "final" or "tcc"}], "publishTo"}.
    * In place of "input", a step can have the text "inputJson", which reaches the service unchanged.
+   * It can also have "retry": {"maxAttempts", "initialDelayMs", "maxDelayMs"}.
    * Returns the saga's id. Omit `id` if and only if the saga has `debounce`.
    */
   string startSaga(1: string name, 2: string id, 3: string inputJson, 4: i64 timeoutMs) throws (1: Unauthorized unauthorized, 2: Invalid invalid,

@@ -48,6 +48,16 @@ const RETRY = { maxAttempts: 5, initialDelayMs: 200, maxDelayMs: 30_000 }
 /** An attempt includes the wait for its turn, so `OpenCalls` limits the time of the call itself. */
 const ATTEMPT_TIMEOUT_MS = 7 * 86_400_000
 
+const Policy = retryOption({ defaults: RETRY, attemptsLimit: 1_000_000 })
+/** `Policy` alone would ignore a misspelled key. */
+const Retry = v.pipe(
+  v.custom<v.InferInput<typeof Policy>>(
+    (given) => Object.keys(Object(given)).every((key) => Object.hasOwn(RETRY, key)),
+    `must have only ${Object.keys(RETRY).join(', ')}`,
+  ),
+  Policy,
+)
+
 const Step = v.pipe(
   v.strictObject({
     service: v.pipe(v.string(), v.regex(SERVICE_NAME, 'must have 1 to 40 letters, digits, "_" or "-"')),
@@ -56,10 +66,7 @@ const Step = v.pipe(
     kind: v.optional(v.picklist(['compensated', 'final', 'tcc']), 'compensated'),
     input: v.optional(v.unknown()),
     inputJson: v.optional(v.custom<string>(isJson, 'must be JSON text')),
-    retry: v.pipe(
-      v.optional(v.record(v.picklist(Object.keys(RETRY)), v.number()), {}),
-      retryOption({ defaults: RETRY, attemptsLimit: 1_000_000 }),
-    ),
+    retry: v.optional(Retry, {}),
   }),
   v.check((step) => step.input === undefined || !step.inputJson, 'must have input or inputJson, not both'),
   v.transform(({ input = null, inputJson = JSON.stringify(input), ...step }) => ({ ...step, inputJson })),

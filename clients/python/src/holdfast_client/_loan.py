@@ -1,0 +1,253 @@
+"""Lends a connection to the application's function for one transaction.
+
+The function can leave work behind. If one branch of `asyncio.gather` fails, the others go on. By then a
+pool may have handed the connection to another call, whose transaction would commit their writes. So the
+function gets a stand-in, as does every cursor, statement or session that it derives from it.
+
+| state | begins | the stand-ins work for |
+| --- | --- | --- |
+| lent | when the function is called | every task and thread |
+| recalled | when it has returned or raised | the call's own task, which runs the commit hooks |
+| ended | after the transaction | nobody |
+
+The recall waits for the statements in flight, and rolls back the nested transactions that are still open.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from functools import cache
+from types import AsyncGeneratorType, GeneratorType
+from typing import Any, Literal
+
+from ._coroutines import InFlight, current_runner, settle
+from ._driver_errors import is_from
+from .errors import TransactionStateError, UnsupportedError
+
+_LIBRARIES = ("django", "sqlalchemy", "psycopg", "psycopg2", "asyncpg", "sqlite3")
+# An object of a library can send statements if its class has one of these.
+_SENDS = ("execute", "commit", "fetchrow", "with_session", "write_row", "__aiter__")
+# The methods of a connection or a session that end its transaction.
+_ENDS = ("commit", "rollback", "close", "aclose", "reset", "executescript", "__enter__", "__aenter__")
+_PROTOCOLS = ("__iter__", "__next__", "__aiter__", "__anext__", "__contains__", "__getitem__")
+_PSYCOPG2_SENDS = ("execute", "executemany", "callproc", "copy_from", "copy_to", "copy_expert")
+
+
+class Loan:
+    def __init__(self, is_async: bool) -> None:
+        self._is_async = is_async
+        self._state: Literal["lent", "recalled", "ended"] = "lent"
+        self._owner = current_runner()
+        self._in_flight = InFlight()
+        self._stand_ins: dict[int, Any] = {}
+        self.open_blocks: dict[int, Callable[..., object]] = {}
+        """The `__exit__` of each context manager that the function has entered and not left."""
+
+    def lend(self, value: Any) -> Any:
+        """Returns a stand-in if the value can send statements, and always the same for one value."""
+        if id(value) not in self._stand_ins and _can_send(value):
+            self._stand_ins[id(value)] = _stand_in_for(value, self)
+        return self._stand_ins.get(id(value), value)
+
+    async def work_ended(self, has_failed: bool) -> None:
+        self._state = "recalled"
+        await self._in_flight.drained(self._is_async)
+        while self.open_blocks:
+            error = _too_late()
+            with suppress(Exception):  # a broken transaction fails at Holdfast's next statement
+                await settle(self.open_blocks.popitem()[1](type(error), error, None))
+
+    def end(self) -> None:
+        self._state = "ended"
+        self._stand_ins.clear()
+
+    @contextmanager
+    def use(self) -> Iterator[None]:
+        # Count first, so that a recall in another thread either waits for this use or refuses it.
+        with self._in_flight.count():
+            if self._state == "ended" or (self._state == "recalled" and current_runner() != self._owner):
+                raise _too_late()
+            yield
+
+    def call(self, stand_in: Any, name: str, *args: Any, **kwargs: Any) -> Any:
+        target = stand_in._holdfast_target
+        if name in _ENDS and _is_connection(target):
+            raise UnsupportedError(
+                f"{name} would end the transaction, which Holdfast commits; raise an error to roll back,"
+                " or use a nested transaction"
+            )
+        with self.use():
+            result = getattr(target, name)(*map(target_of, args), **kwargs)
+            if inspect.iscoroutine(result) or name == "__anext__":
+                return self.awaited(stand_in, result)
+            return self._derived(stand_in, result)
+
+    async def awaited(self, stand_in: Any, pending: Awaitable[Any]) -> Any:
+        """A coroutine can start long after it was made, so it is checked again."""
+        try:
+            with self.use():
+                return self._derived(stand_in, await pending)
+        finally:
+            if inspect.iscoroutine(pending):
+                pending.close()
+
+    def _derived(self, stand_in: Any, result: Any) -> Any:
+        if result is stand_in._holdfast_target:
+            return stand_in
+        if _is_connection(result):
+            return self.lend(result)
+        return _stand_in_for(result, self) if _can_send(result) else result
+
+
+def target_of(value: Any) -> Any:
+    return value._holdfast_target if isinstance(value, _StandIn) else value
+
+
+def in_use(given: object) -> AbstractContextManager[None]:
+    """Makes a call of Holdfast count as one use of a lent connection or cursor."""
+    loan: Loan | None = getattr(given, "_holdfast_loan", None)
+    return nullcontext() if loan is None else loan.use()
+
+
+class _StandIn:
+    """Passes for its target in `isinstance`, in comparisons and as a key."""
+
+    _holdfast_target: Any
+    _holdfast_loan: Loan
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> Any:
+        return self._holdfast_target.__class__
+
+    def __getattr__(self, name: str) -> Any:
+        loan, value = self._holdfast_loan, getattr(self._holdfast_target, name)
+        if name == "cursor" and is_from(self._holdfast_target, "psycopg2"):
+            return lambda *args, **kwargs: _psycopg2_cursor(self, *args, **kwargs)
+        if not inspect.ismethod(value) and not inspect.isbuiltin(value):
+            return loan.lend(value)
+
+        def method(*args: Any, **kwargs: Any) -> Any:
+            return loan.call(self, name, *args, **kwargs)
+
+        async def async_method(*args: Any, **kwargs: Any) -> Any:
+            return await method(*args, **kwargs)
+
+        return async_method if inspect.iscoroutinefunction(value) else method
+
+    def __setattr__(self, name: str, value: object) -> None:
+        with self._holdfast_loan.use():
+            setattr(self._holdfast_target, name, value)
+
+    def __eq__(self, other: object) -> bool:
+        return bool(self._holdfast_target == target_of(other))
+
+    def __hash__(self) -> int:
+        return hash(self._holdfast_target)
+
+    def __repr__(self) -> str:
+        return repr(self._holdfast_target)
+
+    def __str__(self) -> str:
+        return str(self._holdfast_target)
+
+
+class _Block(_StandIn):
+    def __enter__(self) -> Any:
+        loan = self._holdfast_loan
+        with loan.use():
+            entered = loan.call(self, "__enter__")
+            loan.open_blocks[id(self)] = self._holdfast_target.__exit__
+        return entered
+
+    def __exit__(self, *error: Any) -> Any:
+        with self._holdfast_loan.use():
+            self._holdfast_loan.open_blocks.pop(id(self), None)
+            return self._holdfast_target.__exit__(*error)
+
+
+class _AsyncBlock(_StandIn):
+    async def __aenter__(self) -> Any:
+        loan = self._holdfast_loan
+        with loan.use():
+            entered = await loan.call(self, "__aenter__")
+            loan.open_blocks[id(self)] = self._holdfast_target.__aexit__
+        return entered
+
+    async def __aexit__(self, *error: Any) -> Any:
+        with self._holdfast_loan.use():
+            self._holdfast_loan.open_blocks.pop(id(self), None)
+            return await self._holdfast_target.__aexit__(*error)
+
+
+class _Awaitable(_StandIn):
+    def __await__(self) -> Any:
+        return self._holdfast_loan.awaited(self, self._holdfast_target).__await__()
+
+
+def _stand_in_for(target: Any, loan: Loan) -> Any:
+    stand_in: Any = object.__new__(_class_for(target.__class__))
+    vars(stand_in).update(_holdfast_target=target, _holdfast_loan=loan)
+    return stand_in
+
+
+@cache
+def _class_for(kind: Any) -> type:
+    """Python finds special methods only in a class, so each stand-in's class has those of its target."""
+
+    def forward(name: str) -> Any:
+        return lambda self, *args: self._holdfast_loan.call(self, name, *args)
+
+    mixins = {"__enter__": _Block, "__aenter__": _AsyncBlock, "__await__": _Awaitable}
+    bases = [mixin for name, mixin in mixins.items() if hasattr(kind, name)]
+    methods = {name: forward(name) for name in _PROTOCOLS if hasattr(kind, name)}
+    return type(kind.__name__, (*bases, _StandIn), methods)
+
+
+def _can_send(value: object) -> bool:
+    kind = value.__class__
+    if kind in (GeneratorType, AsyncGeneratorType) or kind.__module__ == "contextlib":
+        return True
+    if not is_from(value, *_LIBRARIES) or hasattr(kind, "__mapper__"):
+        return False
+    is_django_connection = is_from(value, "django") and hasattr(value, "ensure_connection")  # or its proxy
+    return is_django_connection or any(hasattr(kind, name) for name in _SENDS)
+
+
+def _is_connection(value: object) -> bool:
+    kind = value.__class__
+    return (
+        _can_send(value)
+        and any(hasattr(kind, name) for name in ("cursor", "begin_nested"))
+        and (hasattr(kind, "commit") or hasattr(kind, "transaction"))
+    )
+
+
+def _psycopg2_cursor(stand_in: Any, name: Any = None, cursor_factory: Any = None, **options: Any) -> Any:
+    """psycopg2's functions in C, such as `quote_ident`, accept no stand-in. They get a real cursor."""
+    connection, loan = stand_in._holdfast_target, stand_in._holdfast_loan
+    with loan.use():
+        factory = cursor_factory or connection.cursor_factory or connection.cursor().__class__
+        cursor = connection.cursor(name, cursor_factory=_psycopg2_class_for(factory), **options)
+    cursor._holdfast_loan = loan
+    return cursor
+
+
+@cache
+def _psycopg2_class_for(factory: Any) -> type:
+    def guarded(name: str) -> Any:
+        def method(self: Any, *args: Any, **kwargs: Any) -> Any:
+            with self._holdfast_loan.use():
+                return getattr(factory, name)(self, *args, **kwargs)
+
+        return method
+
+    return type(factory.__name__, (factory,), {name: guarded(name) for name in _PSYCOPG2_SENDS})
+
+
+def _too_late() -> TransactionStateError:
+    return TransactionStateError(
+        "the connection was lent to a function that has ended; wait for all its tasks and threads before it"
+        " returns or raises, for example with asyncio.TaskGroup"
+    )
