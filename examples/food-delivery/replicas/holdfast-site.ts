@@ -81,7 +81,7 @@ export async function startHoldfastSite(
     const { id, kind, collection: name, key, confirm } = operation
     if (name === 'likes') {
       await logOperation(tx, operation, { wrote: id, saw: [] })
-      return replica.update(tx, name, key, (state) => pnCounter.add(state ?? pnCounter.empty, site, 1), {
+      return replica.update(tx, name, key, (state, writer) => pnCounter.add(state, writer, 1), {
         confirm,
       })
     }

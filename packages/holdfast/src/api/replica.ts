@@ -1,9 +1,14 @@
 import * as v from 'valibot'
-import { HoldfastError } from '../core/errors/errors.ts'
 import { checkArguments, isFunction, isName, show } from '../core/validation/arguments.ts'
 import { resolveOptions } from '../core/validation/option-schemas.ts'
 import type { ReplicaId } from '../replication/crdt/index.ts'
-import type { Collection, Collections, ValueOf, WrittenValueOf } from '../replication/replica/collection.ts'
+import type {
+  Collection,
+  Collections,
+  MergeableName,
+  ValueOf,
+  WrittenValueOf,
+} from '../replication/replica/collection.ts'
 import { type ConfirmOptions, waitForMembers } from '../replication/replica/confirm.ts'
 import {
   type Conflict,
@@ -11,10 +16,11 @@ import {
   listConflicts,
   showConflict,
 } from '../replication/replica/conflicts.ts'
+import type { PullReport } from '../replication/replica/exchange.ts'
+import { inTurn } from '../replication/replica/in-turn.ts'
 import { ListRecordsOptions, listRecords, type RecordPage } from '../replication/replica/list.ts'
 import type { PeerLink } from '../replication/replica/peer-link.ts'
 import { isMergeable } from '../replication/replica/policy.ts'
-import type { PullReport } from '../replication/replica/pull.ts'
 import { type FoundRecord, ReadOptions, readLocalRecord } from '../replication/replica/read.ts'
 import type { RecordId } from '../replication/replica/record-state.ts'
 import { LocalReplica } from '../replication/replica/replica.ts'
@@ -35,8 +41,7 @@ import {
   readStaleness,
   type Staleness,
 } from '../replication/replica/status.ts'
-import { readValue } from '../replication/replica/values.ts'
-import { type Change, type ComputeValue, WriteOptions, write } from '../replication/replica/write.ts'
+import { type Change, putRecord, updateRecord, WriteOptions } from '../replication/replica/write.ts'
 import type { Store, Transaction } from '../store/store.ts'
 import type { Holdfast } from './holdfast.ts'
 import { inTransactionOf } from './in-transaction.ts'
@@ -45,12 +50,20 @@ import { type ChangesTopic, defineChangeTopics } from './replica-changes.ts'
 
 /** The background work of a replica. Its methods need a worker of this process that runs it. */
 export interface ReplicationDefinition extends WorkDefinition {
-  /** Pulls from the peer now. @throws REPLICA_PEER_UNAVAILABLE */
+  /** Exchanges records with the peer now, in both directions. @throws REPLICA_PEER_UNAVAILABLE */
   pull(peer: ReplicaId): Promise<PullReport>
   stats(): RunningStats
 }
 
 type CollectionName<C> = keyof C & string
+type PlainName<C extends Collections> = Exclude<CollectionName<C>, MergeableName<C>>
+
+/** The function that `update` calls. */
+type ChangeOf<C extends Collections, Name extends CollectionName<C>> = C[Name]['merge'] extends {
+  readonly empty: unknown
+}
+  ? (state: ValueOf<C, Name>, writer: ReplicaId) => ValueOf<C, Name> | Promise<ValueOf<C, Name>>
+  : (value: WrittenValueOf<C, Name> | undefined) => WrittenValueOf<C, Name> | Promise<WrittenValueOf<C, Name>>
 
 /** One database's copy of a set of records. Every replica accepts reads and writes. */
 export interface RecordReplica<Tx, C extends Collections> {
@@ -58,11 +71,11 @@ export interface RecordReplica<Tx, C extends Collections> {
   readonly members: readonly ReplicaId[]
   /**
    * Writes a record and publishes the change, both in `tx`. The value replaces all stored versions. To
-   * replace only the versions from an earlier read, pass that read's `context`. A `Mergeable` value is merged
-   * instead.
-   * @throws REPLICA_STALE_CONTEXT, REPLICA_BEHIND, REPLICA_SIBLINGS, PAYLOAD_INVALID: nothing was written
+   * replace only the versions from an earlier read, pass that read's `context`.
+   * @throws REPLICA_STALE_CONTEXT, REPLICA_BEHIND, REPLICA_SIBLINGS, PAYLOAD_INVALID: nothing was written;
+   * CONFIG_INVALID if the collection has a `Mergeable`, which only `update` can change
    */
-  put<Name extends CollectionName<C>>(
+  put<Name extends PlainName<C>>(
     tx: Tx,
     collection: Name,
     key: string,
@@ -70,29 +83,31 @@ export interface RecordReplica<Tx, C extends Collections> {
     options?: WriteOptions,
   ): Promise<Change>
   /**
-   * Locks the record, calls `change` with its value and writes the result. If the record does not exist, the
-   * value is undefined, or the empty state of a `Mergeable`.
+   * Locks the record, calls `change` once with its value and writes the result. If the record does not exist, the
+   * value is undefined. With a schema, `change` receives and returns an input of the schema, so no transform applies twice.
+   *
+   * For a `Mergeable`, `change` receives the state, which is never undefined, and the name of the writer. Holdfast chooses
+   * that name, so that no two changes get the same number, also after a restore.
    * @throws REPLICA_SIBLINGS if a `multi-value` record has several values; `get` them, and `put` their merge
+   * @throws CONFIG_INVALID if `change` writes the same record, or returns a counter, set or map that is not derived from its argument
+   * @example
+   * ```ts
+   * const menu = createReplica(hf, { id: 'berlin', members: ['berlin', 'tokyo'], collections: { likes: { merge: pnCounter } } })
+   * await hf.transaction((tx) => menu.update(tx, 'likes', 'soup', (likes, writer) => pnCounter.add(likes, writer, 1)))
+   * ```
    */
   update<Name extends CollectionName<C>>(
     tx: Tx,
     collection: Name,
     key: string,
-    change: (
-      value: ValueOf<C, Name> | undefined,
-    ) => WrittenValueOf<C, Name> | Promise<WrittenValueOf<C, Name>>,
+    change: ChangeOf<C, Name>,
     options?: Omit<WriteOptions, 'context' | 'onStale'>,
   ): Promise<Change>
   /**
    * Deletes the versions that the writer has seen. Returns undefined if there is nothing to delete.
    * @throws CONFIG_INVALID if the collection has a `Mergeable`
    */
-  delete(
-    tx: Tx,
-    collection: CollectionName<C>,
-    key: string,
-    options?: WriteOptions,
-  ): Promise<Change | undefined>
+  delete(tx: Tx, collection: PlainName<C>, key: string, options?: WriteOptions): Promise<Change | undefined>
   /**
    * Reads a record from this database, in `options.tx` if given. The result has the context for the next
    * write.
@@ -141,7 +156,7 @@ export interface RecordReplica<Tx, C extends Collections> {
   /**
    * Waits until enough members are known to have the change. Call it after COMMIT. It sends the record to the
    * `peers` of `replication`, also if another process runs the worker. A member without a link confirms over the
-   * broker if the write set `confirm: true`, and otherwise with its next pull.
+   * broker if the write set `confirm: true`, and otherwise through the next exchanges.
    * @throws REPLICA_NOT_CONFIRMED, outcome `unknown`: the write is not undone and may still be replicated
    */
   confirmed(change: Change, options: ConfirmOptions): Promise<readonly ReplicaId[]>
@@ -153,8 +168,8 @@ export interface RecordReplica<Tx, C extends Collections> {
   status(): Promise<ReplicaStatus>
   conflicts(filter?: ConflictFilter): Promise<Conflict[]>
   conflict(id: string): Promise<Conflict | undefined>
-  /** Declares the work of sending and receiving changes, and pulling from peers, for `hf.worker`. */
-  replication(options: ReplicationOptions): ReplicationDefinition
+  /** Declares the work of sending and receiving changes, and of calling peers, for `hf.worker`. Every member runs it. */
+  replication(options?: ReplicationOptions): ReplicationDefinition
 }
 
 const UpdateOptions = v.pick(WriteOptions, ['confirm'])
@@ -211,47 +226,68 @@ export function createReplica<Tx, const C extends Collections>(
     return 'tx' in given ? inTransactionOf(subject, hf, given.tx, body) : body(store)
   }
 
-  /** Writes in the application's transaction. `prepare` checks the other arguments, and so runs inside the call. */
-  function writeIn(subject: string, tx: Tx, record: RecordId, prepare: () => [WriteOptions, ComputeValue]) {
+  /** Writes in the application's transaction. `write` checks the other arguments, and so runs inside the call. */
+  function writeIn<T>(
+    subject: string,
+    tx: Tx,
+    record: RecordId,
+    write: (open: Transaction, collection: Collection) => Promise<T>,
+  ) {
     const body = async (open: Transaction) => {
       checkArguments(subject, isName('key', record.key))
       const collection = collectionOf(subject, settings, record.collection)
-      const [given, compute] = prepare()
-      await local.identify(open)
-      return write(local, open, { collection, record, given }, compute)
+      return inTurn({ subject, store, tx: tx as object, record }, () => write(open, collection))
     }
-    return inTransactionOf(subject, hf, tx, body, { hasCallback: true }) as Promise<Change>
+    return inTransactionOf(subject, hf, tx, body, { hasCallback: true })
+  }
+
+  /** Deletes the record if `value` is undefined. */
+  async function putIn(
+    open: Transaction,
+    collection: Collection,
+    key: string,
+    value: unknown,
+    given: WriteOptions,
+  ) {
+    await local.identify(open)
+    return putRecord(local, open, { collection, record: { collection: collection.name, key }, given }, value)
   }
 
   return {
     id,
     members,
-    put: (tx, collection, key, value, given) =>
-      writeIn('replica.put', tx, { collection, key }, () => {
+    put: (tx, name, key, value, given) =>
+      writeIn('replica.put', tx, { collection: name, key }, (open, collection) => {
         checkArguments(
           'replica.put',
           value !== undefined || 'value is undefined; use delete() to remove a record',
+          // Two callers that have read the same state would give their changes the same number.
+          !isMergeable(collection.merge) || 'a value that merges cannot be put; change it with update()',
         )
-        return [resolveOptions('replica.put', WriteOptions, given), () => ({ value })]
+        return putIn(
+          open,
+          collection,
+          key,
+          value,
+          resolveOptions('replica.put', WriteOptions, given),
+        ) as Promise<Change>
       }),
-    update: (tx, collection, key, change, given) =>
-      writeIn('replica.update', tx, { collection, key }, () => {
+    update: (tx, name, key, change, options) =>
+      writeIn('replica.update', tx, { collection: name, key }, async (open, collection) => {
         checkArguments('replica.update', isFunction('the change', change))
-        const compute = changeWith(collectionOf('replica.update', settings, collection), change)
-        return [resolveOptions('replica.update', UpdateOptions, given), compute]
+        const given = resolveOptions('replica.update', UpdateOptions, options)
+        await local.identify(open)
+        return updateRecord(local, open, { collection, record: { collection: name, key }, given }, change)
       }),
-    delete: (tx, collection, key, given) =>
-      writeIn('replica.delete', tx, { collection, key }, () => {
+    delete: (tx, name, key, given) =>
+      writeIn('replica.delete', tx, { collection: name, key }, (open, collection) => {
         // A new state would reuse this replica's counts, so that merges would drop its later writes.
         checkArguments(
           'replica.delete',
-          !isMergeable(collectionOf('replica.delete', settings, collection).merge) ||
+          !isMergeable(collection.merge) ||
             'a value that merges cannot be deleted; subtract its total or remove its elements',
         )
-        return [
-          resolveOptions('replica.delete', WriteOptions, given),
-          ({ alive }) => (alive.some((dot) => !('deleted' in dot.value)) ? { value: undefined } : undefined),
-        ]
+        return putIn(open, collection, key, undefined, resolveOptions('replica.delete', WriteOptions, given))
       }),
     async get(name, key, given) {
       checkArguments('replica.get', isName('key', key))
@@ -277,10 +313,14 @@ export function createReplica<Tx, const C extends Collections>(
     answer: (question) => servePeer(local, question),
     staleness: () => checked(readStaleness(store, settings)),
     status: () => checked(collectReplicaStatus(store, settings)),
-    conflicts: (filter) => checked(listConflicts(store, filter)),
+    async conflicts(filter) {
+      if (typeof filter?.collection === 'string')
+        collectionOf('replica.conflicts', settings, filter.collection)
+      return checked(listConflicts(store, filter))
+    },
     conflict: (conflictId) => checked(showConflict(store, conflictId)),
 
-    replication(given) {
+    replication(given = {}) {
       const replication = resolveReplicationOptions(given, settings)
       links = replication.peers
       let running: RunningReplica | undefined
@@ -305,25 +345,5 @@ export function createReplica<Tx, const C extends Collections>(
         stats: () => current('replication.stats').stats(),
       }
     },
-  }
-}
-
-/** Computes the value of an `update`. */
-function changeWith(collection: Collection, change: (value: never) => unknown): ComputeValue {
-  const { name, merge } = collection
-  return async (state) => {
-    const { value = isMergeable(merge) ? merge.empty : undefined, values } = await readValue(
-      collection,
-      state,
-    )
-    // Refuse concurrent values, because `change` takes only one value and would overwrite the others.
-    if (values.length > 1)
-      throw new HoldfastError('REPLICA_SIBLINGS', { collection: name, siblings: values.length })
-    const next = await change(value as never)
-    checkArguments(
-      'replica.update',
-      next !== undefined || 'the change function returned undefined; use delete() to remove a record',
-    )
-    return { value: next }
   }
 }

@@ -4,6 +4,7 @@ import { recordExpiry } from '../../primitives/idempotency/tables.ts'
 import { memberExpiry } from '../../primitives/lease/tables.ts'
 import { Cleanup } from '../../primitives/worker/expiry.ts'
 import { tombstoneExpiry } from '../../replication/replica/prune.ts'
+import { changeSweep } from '../../replication/replica/sums/stored-sums.ts'
 import { replicaExpiries } from '../../replication/replica/tables.ts'
 import type { Store } from '../../store/store.ts'
 import { windowExpiry } from '../../workflows/saga/runner/rates.ts'
@@ -20,6 +21,7 @@ const EXPIRIES = [
   abortExpiry,
   tombstoneExpiry,
   ...replicaExpiries,
+  changeSweep,
   ...auditExpiries,
   messageExpiry,
 ]

@@ -10,6 +10,7 @@ import { queueTables } from '../../messaging/queue/tables.ts'
 import { fenceTables } from '../../primitives/fence/tables.ts'
 import { idempotencyTables } from '../../primitives/idempotency/tables.ts'
 import { leaseTables } from '../../primitives/lease/tables.ts'
+import { replicaSumTables } from '../../replication/replica/sums/tables.ts'
 import { replicaTables } from '../../replication/replica/tables.ts'
 import { auditTables } from '../../store/migrations/audit-tables.ts'
 import type { Migration } from '../../store/migrations/migration-sql.ts'
@@ -34,6 +35,7 @@ const FIRST_TABLES = [
   sagaTables,
   startRequestTable,
   replicaTables,
+  replicaSumTables,
   auditTables,
   placementTables,
 ]

@@ -12,6 +12,7 @@ import { judgePostgres } from '../doctor/judge-postgres.ts'
 import { judgeSchema } from '../doctor/judge-schema.ts'
 import { readPostgresFacts } from '../doctor/postgres-facts.ts'
 import { judgeProxy, readProxyFacts } from '../doctor/proxy.ts'
+import { judgeReplicaSums } from '../doctor/replica-sums.ts'
 import { judgeSagas, readSagaFacts } from '../doctor/sagas.ts'
 import { judgeSequences } from '../doctor/sequences.ts'
 import { judgeSqlite, readSqliteFacts } from '../doctor/sqlite-findings.ts'
@@ -87,12 +88,14 @@ async function examine(opened: OpenedStore, plan: Plan): Promise<DoctorFinding[]
   const clock = [judgeClock(await measureClock(store)), ...(await findFutureRows(store))]
   const unattended = judgeUnattended(await readUnattended(store))
   const sagas = judgeSagas(await readSagaFacts(store))
+  const sums = await judgeReplicaSums(store)
   if (opened.kind === 'sqlite') {
     return [
       ...schema,
       ...clock,
       ...unattended,
       ...sagas,
+      ...sums,
       ...judgeSqlite(await readSqliteFacts(store, opened.path)),
     ]
   }
@@ -110,6 +113,7 @@ async function examine(opened: OpenedStore, plan: Plan): Promise<DoctorFinding[]
     ...clock,
     ...unattended,
     ...sagas,
+    ...sums,
     ...(await judgePlacement(opened)),
     ...(await judgeSequences(store)),
     proxy,

@@ -48,7 +48,10 @@ export const STORED_TIMES: Readonly<Record<string, StoredTimes>> = {
   saga_request: { key: ['request_id'], past: ['requested_at_ms'] },
   saga_rate_window: { key: ['rate_key'], past: ['window_at_ms'] },
   replica_record: { key: ['collection', 'record_key'], past: ['changed_at_ms'] },
-  replica_member: { key: ['replica'], past: ['heard_at_ms', 'pulled_at_ms', 'has_ours_at_ms'] },
+  replica_member: {
+    key: ['replica'],
+    past: ['heard_at_ms', 'pulled_at_ms', 'has_ours_at_ms', 'has_all_at_ms'],
+  },
   replica_conflict: { key: ['id'], past: ['at_ms'] },
   audit: { key: ['id'], past: ['at_ms'] },
   replica_ack: { key: ['change_id'], past: ['at_ms'] },

@@ -1,5 +1,6 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { readExactFields } from './decode.ts'
+import { lendable } from './lent-state.ts'
 import { checkSafeInteger, type Mergeable, withStateChecks } from './mergeable.ts'
 import { combineOrders } from './order.ts'
 import {
@@ -22,32 +23,35 @@ export type GrowCounter = VersionVector
  * @see Shapiro et al. 2011, section 3.1.1
  */
 export const gCounter = withStateChecks(
-  {
-    kind: 'grow-counter',
-    empty: emptyVector,
-    merge: mergeVectors,
-    compare: compareVectors,
-    encode: encodeVector,
-    decode: decodeVector,
-    /** @throws CONFIG_INVALID if `by` is not a positive integer, or the count would exceed 2^53 - 1 */
-    increment(state: GrowCounter, replica: ReplicaId, by = 1): GrowCounter {
-      checkReplica(replica)
-      checkSafeInteger('counter', 'by', by, 1)
-      const count = (state.get(replica) ?? 0) + by
-      if (!Number.isSafeInteger(count))
-        throw new HoldfastError('CONFIG_INVALID', {
-          subject: 'counter',
-          problems: [`the count of replica ${JSON.stringify(replica)} would exceed 2^53 - 1`],
-        })
-      return new Map(state).set(replica, count)
+  lendable(
+    {
+      kind: 'grow-counter',
+      empty: emptyVector,
+      merge: mergeVectors,
+      compare: compareVectors,
+      encode: encodeVector,
+      decode: decodeVector,
+      /** @throws CONFIG_INVALID if `by` is not a positive integer, or the count would exceed 2^53 - 1 */
+      increment(state: GrowCounter, replica: ReplicaId, by = 1): GrowCounter {
+        checkReplica(replica)
+        checkSafeInteger('counter', 'by', by, 1)
+        const count = (state.get(replica) ?? 0) + by
+        if (!Number.isSafeInteger(count))
+          throw new HoldfastError('CONFIG_INVALID', {
+            subject: 'counter',
+            problems: [`the count of replica ${JSON.stringify(replica)} would exceed 2^53 - 1`],
+          })
+        return new Map(state).set(replica, count)
+      },
+      /** Returns the sum of the counts of all replicas. */
+      total(state: GrowCounter): bigint {
+        let sum = 0n
+        for (const count of state.values()) sum += BigInt(count)
+        return sum
+      },
     },
-    /** Returns the sum of the counts of all replicas. */
-    total(state: GrowCounter): bigint {
-      let sum = 0n
-      for (const count of state.values()) sum += BigInt(count)
-      return sum
-    },
-  },
+    'increment',
+  ),
   isVector,
 ) satisfies Mergeable<GrowCounter>
 
@@ -65,31 +69,34 @@ export interface UpDownCounter {
  * @see Shapiro et al. 2011, section 3.1.2 (PN-Counter)
  */
 export const pnCounter = withStateChecks(
-  {
-    kind: 'up-down-counter',
-    empty: { ups: emptyVector, downs: emptyVector },
-    merge: (a: UpDownCounter, b: UpDownCounter): UpDownCounter => ({
-      ups: mergeVectors(a.ups, b.ups),
-      downs: mergeVectors(a.downs, b.downs),
-    }),
-    compare: (a: UpDownCounter, b: UpDownCounter) =>
-      combineOrders(compareVectors(a.ups, b.ups), compareVectors(a.downs, b.downs)),
-    encode: (state: UpDownCounter) => ({ ups: encodeVector(state.ups), downs: encodeVector(state.downs) }),
-    decode(json: unknown): UpDownCounter {
-      const { ups, downs } = readExactFields('up-down-counter', json, ['ups', 'downs'])
-      return { ups: decodeVector(ups), downs: decodeVector(downs) }
+  lendable(
+    {
+      kind: 'up-down-counter',
+      empty: { ups: emptyVector, downs: emptyVector },
+      merge: (a: UpDownCounter, b: UpDownCounter): UpDownCounter => ({
+        ups: mergeVectors(a.ups, b.ups),
+        downs: mergeVectors(a.downs, b.downs),
+      }),
+      compare: (a: UpDownCounter, b: UpDownCounter) =>
+        combineOrders(compareVectors(a.ups, b.ups), compareVectors(a.downs, b.downs)),
+      encode: (state: UpDownCounter) => ({ ups: encodeVector(state.ups), downs: encodeVector(state.downs) }),
+      decode(json: unknown): UpDownCounter {
+        const { ups, downs } = readExactFields('up-down-counter', json, ['ups', 'downs'])
+        return { ups: decodeVector(ups), downs: decodeVector(downs) }
+      },
+      /**
+       * Adds `by`, which may be negative.
+       * @throws CONFIG_INVALID if `by` is 0 or not an integer, or the count would exceed 2^53 - 1
+       */
+      add(state: UpDownCounter, replica: ReplicaId, by: number): UpDownCounter {
+        checkSafeInteger('counter', 'by', by, -Number.MAX_SAFE_INTEGER)
+        return by < 0
+          ? { ups: state.ups, downs: gCounter.increment(state.downs, replica, -by) }
+          : { ups: gCounter.increment(state.ups, replica, by), downs: state.downs }
+      },
+      total: (state: UpDownCounter): bigint => gCounter.total(state.ups) - gCounter.total(state.downs),
     },
-    /**
-     * Adds `by`, which may be negative.
-     * @throws CONFIG_INVALID if `by` is 0 or not an integer, or the count would exceed 2^53 - 1
-     */
-    add(state: UpDownCounter, replica: ReplicaId, by: number): UpDownCounter {
-      checkSafeInteger('counter', 'by', by, -Number.MAX_SAFE_INTEGER)
-      return by < 0
-        ? { ups: state.ups, downs: gCounter.increment(state.downs, replica, -by) }
-        : { ups: gCounter.increment(state.ups, replica, by), downs: state.downs }
-    },
-    total: (state: UpDownCounter): bigint => gCounter.total(state.ups) - gCounter.total(state.downs),
-  },
+    'add',
+  ),
   (state: UpDownCounter) => isVector(state?.ups) && isVector(state?.downs),
 ) satisfies Mergeable<UpDownCounter>

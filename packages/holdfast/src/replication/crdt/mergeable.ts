@@ -61,7 +61,7 @@ export function withStateChecks<S, Kind extends Mergeable<S>>(
   const members = Object.entries(kind).map(([name, member]) =>
     typeof member === 'function' && name !== 'decode' ? [name, guard(name, member)] : [name, member],
   )
-  return Object.freeze(Object.fromEntries(members))
+  return Object.freeze({ ...kind, ...Object.fromEntries(members) })
 }
 
 /**

@@ -1,4 +1,5 @@
 import { readExactFields } from './decode.ts'
+import { lendable } from './lent-state.ts'
 import { decodeDots, encodeDots, type LiveDots, mergeDots, withLiveDot, withoutDots } from './live-dots.ts'
 import { type Mergeable, withStateChecks } from './mergeable.ts'
 import { copyAsJson } from './value.ts'
@@ -90,7 +91,7 @@ export function multiValue<T>(): MultiValueKind<T> {
     },
   }
   return withStateChecks(
-    methods,
+    lendable(methods, 'write', 'clear'),
     (state: MultiValue<T>) => isVector(state?.context) && Array.isArray(state.alive),
   )
 }

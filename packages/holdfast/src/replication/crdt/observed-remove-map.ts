@@ -1,7 +1,15 @@
-import { HoldfastError } from '../../core/errors/errors.ts'
-import { checkArguments, isFunction, isName } from '../../core/validation/arguments.ts'
-import { malformedState, readExactFields, readPairs } from './decode.ts'
-import { decodeDots, encodeDots, type LiveDots, mergeDots, withLiveDot } from './live-dots.ts'
+import { checkArguments, isFunction } from '../../core/validation/arguments.ts'
+import { malformedState, readExactFields } from './decode.ts'
+import {
+  checkKey,
+  decodeKeyedDots,
+  encodeKeyedDots,
+  type KeyedDots,
+  mergeKeyedDots,
+  withoutKey,
+} from './keyed-dots.ts'
+import { lend, lendable } from './lent-state.ts'
+import { type LiveDots, withLiveDot } from './live-dots.ts'
 import { isMergeableArgument, type Mergeable, withStateChecks } from './mergeable.ts'
 import {
   checkReplica,
@@ -18,26 +26,32 @@ import {
   withDot,
 } from './version-vector.ts'
 
-/**
- * The current writes of each key, and one version vector for the whole map. Every key has at least one write.
- */
+/** The current writes of each key, and one version vector for the whole map. */
 export interface ObservedRemoveMap<S> {
   readonly context: VersionVector
-  readonly entries: ReadonlyMap<string, LiveDots<S>>
+  readonly entries: KeyedDots<S>
+  /**
+   * Each writer's last update of each key, with the count of its first update since the key was removed. While
+   * that dot is live, `entries` has all the changes that the writer has made since then.
+   */
+  readonly writers: KeyedDots<number>
 }
 
 export interface ObservedRemoveMapKind<S> extends Mergeable<ObservedRemoveMap<S>> {
   /**
    * Applies `change` to the value of `key`, or to the empty state if the key does not exist. The result is
    * merged with the other replicas' values. To reset a value, remove its key first.
-   * @throws CONFIG_INVALID if the replica name is invalid
+   *
+   * `change` also receives the name under which it changes the value. The name is new after each removal of the
+   * key, so a merge cannot confuse the changes of a recreated value with those of the old value.
+   * @throws CONFIG_INVALID if the replica name is invalid, or the result is not derived from the given value
    * @throws PAYLOAD_INVALID unless the key is a string of 1 to 1,000 characters
    */
   update(
     state: ObservedRemoveMap<S>,
     replica: ReplicaId,
     key: string,
-    change: (value: S) => S,
+    change: (value: S, writer: ReplicaId) => S,
   ): ObservedRemoveMap<S>
   /** Removes the key. A concurrent update survives the removal. Returns `state` if the key does not exist. */
   remove(state: ObservedRemoveMap<S>, replica: ReplicaId, key: string): ObservedRemoveMap<S>
@@ -51,17 +65,13 @@ export interface ObservedRemoveMapKind<S> extends Mergeable<ObservedRemoveMap<S>
  * Creates an observed-remove map whose values are `Mergeable`. If an update and a removal of a key are
  * concurrent, the key keeps the complete updated value.
  *
- * Size: one value per key and replica that has updated it, and one count per replica. Removed keys use
- * no space. Each change copies the map.
- *
- * Be careful with counters as values. Suppose that one replica removes and recreates a counter while another
- * replica updates the old counter. For each replica, the merge then keeps the larger of the old and the new
- * count. It does not add them.
+ * Size: one value per key and concurrent update, and a few counts per key and replica that has updated it. Removed
+ * keys use no space. Each change copies the map.
  * @see Almeida, Shoker, Baquero 2018, Delta State Replicated Data Types, section 7.4; Riak's maps
  * @example
  * ```ts
  * const likes = observedRemoveMap(gCounter)
- * const state = likes.update(likes.empty, 'berlin', 'soup', (count) => gCounter.increment(count, 'berlin'))
+ * const state = likes.update(likes.empty, 'berlin', 'soup', (count, writer) => gCounter.increment(count, writer))
  * ```
  */
 export function observedRemoveMap<S>(values: Mergeable<S>): ObservedRemoveMapKind<S> {
@@ -73,72 +83,71 @@ export function observedRemoveMap<S>(values: Mergeable<S>): ObservedRemoveMapKin
       : alive.map((dot) => dot.value).reduce((a, b) => values.merge(a, b))
   const methods: ObservedRemoveMapKind<S> = {
     kind,
-    empty: { context: emptyVector, entries: new Map() },
+    empty: { context: emptyVector, entries: new Map(), writers: new Map() },
     merge: mergeMaps,
     compare: (a, b) => compareVectors(a.context, b.context),
     update(state, replica, key, change) {
       checkArguments('observed-remove-map.update', isFunction('change', change))
-      checkKey(key)
-      const alive = state.entries.get(key)
-      const value = change(alive === undefined ? values.empty : mergedValue(alive))
+      checkKey(SUBJECT, key)
       const dot = nextDot(state.context, replica)
-      // The other replicas keep their dots. If this replica is restored from a backup and reuses `dot`, a merge
-      // drops this value, which must not be the only copy of their updates.
-      const others = alive?.filter((one) => one.replica !== replica) ?? []
-      const entries = new Map(state.entries).set(key, withLiveDot(others, { ...dot, value }))
-      return { context: withDot(state.context, dot), entries }
+      const [alive, writers = []] = [state.entries.get(key), state.writers.get(key)]
+      const since = writers.find((one) => one.replica === replica)?.value ?? dot.count
+      const writer = `${replica}/${since}`
+      using loan = lend(
+        `${SUBJECT}.update`,
+        values,
+        alive === undefined ? values.empty : mergedValue(alive),
+        writer,
+      )
+      const value = loan.accept(change(loan.state, writer))
+      const others = writers.filter((one) => one.replica !== replica)
+      return {
+        context: withDot(state.context, dot),
+        entries: new Map(state.entries).set(key, [{ ...dot, value }]),
+        writers: new Map(state.writers).set(key, withLiveDot(others, { ...dot, value: since })),
+      }
     },
     remove(state, replica, key) {
       checkReplica(replica)
-      checkKey(key)
+      checkKey(SUBJECT, key)
       if (!state.entries.has(key)) return state
-      const entries = new Map(state.entries)
-      entries.delete(key)
-      return { context: incrementVector(state.context, replica), entries }
+      return {
+        context: incrementVector(state.context, replica),
+        entries: withoutKey(state.entries, key),
+        writers: withoutKey(state.writers, key),
+      }
     },
     get(state, key) {
-      checkKey(key)
+      checkKey(SUBJECT, key)
       const alive = state.entries.get(key)
       return alive && mergedValue(alive)
     },
     keys: (state) => [...state.entries.keys()],
     encode: (state) => ({
       context: encodeVector(state.context),
-      entries: [...state.entries]
-        .sort(([a], [b]) => (a < b ? -1 : 1))
-        .map(([key, alive]) => [key, encodeDots(alive, values.encode)]),
+      entries: encodeKeyedDots(state.entries, values.encode),
+      writers: encodeKeyedDots(state.writers, (since) => since),
     }),
     decode(json) {
-      const members = readExactFields(kind, json, ['context', 'entries'])
-      const context = decodeVector(members.context)
-      const entries = new Map<string, LiveDots<S>>()
-      for (const [i, [key, dots]] of readPairs(kind, members.entries, '$.entries').entries()) {
-        const path = `$.entries[${i}]`
-        const nameCheck = isName('key', key, KEY_LENGTH_MAX)
-        if (nameCheck !== true) throw malformedState(kind, path, nameCheck)
-        if (entries.has(key as string)) throw malformedState(kind, path, 'duplicate key')
-        const alive = decodeDots(kind, dots, context, values.decode, path)
-        if (alive.length === 0) throw malformedState(kind, path, 'the key must have at least one dot')
-        entries.set(key as string, alive)
+      const fields = readExactFields(kind, json, ['context', 'entries', 'writers'])
+      const context = decodeVector(fields.context)
+      return {
+        context,
+        entries: decodeKeyedDots(kind, fields.entries, context, values.decode, '$.entries'),
+        writers: decodeKeyedDots(kind, fields.writers, context, decodeCount, '$.writers'),
       }
-      return { context, entries }
     },
   }
-  return withStateChecks(
-    methods,
-    (state: ObservedRemoveMap<S>) => isVector(state?.context) && state.entries instanceof Map,
-  )
+  const isState = (state: ObservedRemoveMap<S>) => isVector(state?.context) && state.writers instanceof Map
+  return withStateChecks(lendable(methods, 'update', 'remove'), isState)
 }
 
-const KEY_LENGTH_MAX = 1000
+const SUBJECT = 'observed-remove-map'
 
-function checkKey(key: string): void {
-  const nameCheck = isName('key', key, KEY_LENGTH_MAX)
-  if (nameCheck !== true)
-    throw new HoldfastError('PAYLOAD_INVALID', {
-      subject: 'observed-remove-map',
-      issues: [{ path: '$', message: nameCheck }],
-    })
+function decodeCount(json: unknown): number {
+  if (!Number.isSafeInteger(json))
+    throw malformedState(SUBJECT, '$.writers', 'a count must be a whole number')
+  return json as number
 }
 
 function mergeMaps<S>(a: ObservedRemoveMap<S>, b: ObservedRemoveMap<S>): ObservedRemoveMap<S> {
@@ -149,12 +158,9 @@ function mergeMaps<S>(a: ObservedRemoveMap<S>, b: ObservedRemoveMap<S>): Observe
     case 'equal':
       return a
   }
-  const entries = new Map<string, LiveDots<S>>()
-  const keep = (key: string, aDots: LiveDots<S>, bDots: LiveDots<S>): void => {
-    const alive = mergeDots(aDots, a.context, bDots, b.context)
-    if (alive.length > 0) entries.set(key, alive)
+  return {
+    context: mergeVectors(a.context, b.context),
+    entries: mergeKeyedDots(a.entries, a.context, b.entries, b.context),
+    writers: mergeKeyedDots(a.writers, a.context, b.writers, b.context),
   }
-  for (const [key, dots] of a.entries) keep(key, dots, b.entries.get(key) ?? [])
-  for (const [key, dots] of b.entries) if (!a.entries.has(key)) keep(key, [], dots)
-  return { context: mergeVectors(a.context, b.context), entries }
 }

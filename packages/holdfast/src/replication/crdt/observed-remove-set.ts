@@ -1,12 +1,36 @@
 import { canonicalJson } from '../../core/validation/json.ts'
-import { malformedState } from './decode.ts'
-import type { Mergeable } from './mergeable.ts'
-import { type ObservedRemoveMap, observedRemoveMap } from './observed-remove-map.ts'
+import { malformedState, readExactFields } from './decode.ts'
+import {
+  checkKey,
+  decodeKeyedDots,
+  encodeKeyedDots,
+  type KeyedDots,
+  mergeKeyedDots,
+  withoutKey,
+} from './keyed-dots.ts'
+import { lendable } from './lent-state.ts'
+import { type Mergeable, withStateChecks } from './mergeable.ts'
 import { copyAsJson } from './value.ts'
-import type { ReplicaId } from './version-vector.ts'
+import {
+  checkReplica,
+  compareVectors,
+  decodeVector,
+  emptyVector,
+  encodeVector,
+  incrementVector,
+  isVector,
+  mergeVectors,
+  nextDot,
+  type ReplicaId,
+  type VersionVector,
+  withDot,
+} from './version-vector.ts'
 
-/** A map from the canonical JSON of each element to the element. */
-export type ObservedRemoveSet<T> = ObservedRemoveMap<T>
+/** The current additions of each element, by its canonical JSON, and one version vector for the whole set. */
+export interface ObservedRemoveSet<T> {
+  readonly context: VersionVector
+  readonly entries: KeyedDots<T>
+}
 
 export interface ObservedRemoveSetKind<T> extends Mergeable<ObservedRemoveSet<T>> {
   /**
@@ -36,35 +60,49 @@ export interface ObservedRemoveSetKind<T> extends Mergeable<ObservedRemoveSet<T>
  * ```
  */
 export function observedRemoveSet<T>(): ObservedRemoveSetKind<T> {
-  const map = observedRemoveMap<T>(ELEMENT as Mergeable<T>)
-  return {
-    kind: 'observed-remove-set',
-    empty: map.empty,
-    merge: map.merge,
-    ...(map.compare && { compare: map.compare }),
-    encode: map.encode,
+  const methods: ObservedRemoveSetKind<T> = {
+    kind: KIND,
+    empty: { context: emptyVector, entries: new Map() },
+    merge: (a, b) => ({
+      context: mergeVectors(a.context, b.context),
+      entries: mergeKeyedDots(a.entries, a.context, b.entries, b.context),
+    }),
+    compare: (a, b) => compareVectors(a.context, b.context),
+    encode: (state) => ({
+      context: encodeVector(state.context),
+      entries: encodeKeyedDots(state.entries, (element) => element),
+    }),
     decode(json) {
-      const state = map.decode(json)
-      for (const [key, alive] of state.entries)
+      const fields = readExactFields(KIND, json, ['context', 'entries'])
+      const context = decodeVector(fields.context)
+      const entries = decodeKeyedDots(KIND, fields.entries, context, (element) => element as T, '$.entries')
+      for (const [key, alive] of entries)
         if (alive.some((dot) => canonicalJson(dot.value) !== key))
-          throw malformedState('observed-remove-set', '$.entries', 'an element does not match its key')
-      return state
+          throw malformedState(KIND, '$.entries', 'an element does not match its key')
+      return { context, entries }
     },
     add(state, replica, element) {
-      const plain = copyAsJson(element)
-      return map.update(state, replica, canonicalJson(plain), () => plain)
+      const dot = nextDot(state.context, replica)
+      const entries = new Map(state.entries).set(keyOf(element), [{ ...dot, value: copyAsJson(element) }])
+      return { context: withDot(state.context, dot), entries }
     },
-    remove: (state, replica, element) => map.remove(state, replica, canonicalJson(copyAsJson(element))),
-    has: (state, element) => map.get(state, canonicalJson(copyAsJson(element))) !== undefined,
-    elements: (state) => map.keys(state).map((key) => map.get(state, key) as T),
+    remove(state, replica, element) {
+      checkReplica(replica)
+      const key = keyOf(element)
+      if (!state.entries.has(key)) return state
+      return { context: incrementVector(state.context, replica), entries: withoutKey(state.entries, key) }
+    },
+    has: (state, element) => state.entries.has(keyOf(element)),
+    elements: (state) => [...state.entries.values()].map(([first]) => first?.value as T),
   }
+  const isState = (state: ObservedRemoveSet<T>) => isVector(state?.context) && state.entries instanceof Map
+  return withStateChecks(lendable(methods, 'add', 'remove'), isState)
 }
 
-/** All writes of one key contain the same element, so `merge` can return either argument. */
-const ELEMENT: Mergeable<unknown> = {
-  kind: 'element',
-  empty: null,
-  merge: (a) => a,
-  encode: (element) => element,
-  decode: (json) => json,
+const KIND = 'observed-remove-set'
+
+function keyOf(element: unknown): string {
+  const key = canonicalJson(copyAsJson(element))
+  checkKey(KIND, key)
+  return key
 }

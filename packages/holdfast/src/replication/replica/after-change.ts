@@ -1,7 +1,6 @@
 import type { Transaction } from '../../store/store.ts'
-import type { Collection } from './collection.ts'
 import { describeConflict, logConflict } from './conflicts.ts'
-import { isMergeable, recordExists } from './policy.ts'
+import { recordExists } from './policy.ts'
 import type { RecordChange } from './record-rows.ts'
 import { isTombstone, type RecordId, type RecordState } from './record-state.ts'
 import type { ResolvedReplica } from './replica-options.ts'
@@ -14,9 +13,9 @@ export interface ChangeSettings {
   readonly publishChange: PublishChange
 }
 
-interface ObservedChange extends RecordChange {
-  /** True if the stored state and a received state each had a write that the other lacked. */
-  readonly isConcurrent: boolean
+export interface SettledChange extends RecordChange {
+  /** The new state with all concurrent versions, also those that `settle` has removed from `after`. */
+  readonly concurrent: RecordState
 }
 
 /**
@@ -26,22 +25,24 @@ interface ObservedChange extends RecordChange {
 export async function afterChange(
   { options, publishChange }: ChangeSettings,
   tx: Transaction,
-  change: ObservedChange,
+  change: SettledChange,
 ): Promise<void> {
-  const { record, after } = change
+  const { record, concurrent, after } = change
   // A member with newer code may send a collection that is not declared here yet. Its records are only stored.
   const collection = options.collections.get(record.collection)
   if (collection === undefined) return
-  if (collection.logConflicts && isNewConflict(collection, change))
-    await logConflict(tx, await describeConflict(record, after, collection), collection.conflictRetentionMs)
+  if (collection.logConflicts && isNewConflict(change))
+    await logConflict(
+      tx,
+      await describeConflict(record, concurrent, collection),
+      collection.conflictRetentionMs,
+    )
   if (collection.changes) await publishChange(tx, record, !recordExists(after, collection.merge))
 }
 
-function isNewConflict({ merge }: Collection, { before, after, isConcurrent }: ObservedChange): boolean {
-  if (after.alive.length < 2 || isTombstone(after)) return false
-  // A value that merges has one version per member, also without a conflict.
-  if (isMergeable(merge)) return isConcurrent
+function isNewConflict({ before, concurrent }: SettledChange): boolean {
+  if (concurrent.alive.length < 2 || isTombstone(concurrent)) return false
   const dots = (state: RecordState): string =>
     JSON.stringify(state.alive.map((dot) => [dot.replica, dot.count]))
-  return before === undefined || dots(before) !== dots(after)
+  return before === undefined || dots(before) !== dots(concurrent)
 }

@@ -9,6 +9,7 @@ import {
   valueThat,
 } from '../../core/validation/option-schemas.ts'
 import type { StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
+import type { Mergeable } from '../crdt/index.ts'
 import { isMergeable, type MergePolicy } from './policy.ts'
 import { CONFLICT_RETENTION_MS } from './tables.ts'
 
@@ -25,8 +26,8 @@ export interface CollectionOptions<T = any> {
   readonly schema?: StandardSchemaV1<unknown, T>
   /**
    * Decides what happens if the record has changed since the writer read it. `refuse` rejects the write, and
-   * `sibling` stores it as a concurrent version. The default is `sibling` for `multi-value` and for a
-   * `Mergeable`, and otherwise `refuse`. If the record was deleted, such a write is always rejected.
+   * `sibling` stores it as a concurrent version. The default is `sibling` for `multi-value`,
+   * and otherwise `refuse`. If the record was deleted, such a write is always rejected.
    */
   readonly onStale?: 'refuse' | 'sibling'
   /** Publishes an event for each local or merged change. `replica.changes` returns the topic. Default false. */
@@ -37,7 +38,7 @@ export interface CollectionOptions<T = any> {
   readonly conflictRetentionMs?: number
   /**
    * Limits the concurrent versions of a record. At the limit, writes with an outdated `context` fail with
-   * REPLICA_SIBLINGS. The limit does not apply to a `Mergeable`. Default 16.
+   * REPLICA_SIBLINGS. Default 16.
    */
   readonly maxSiblings?: number
 }
@@ -58,6 +59,11 @@ export type WrittenValueOf<C extends Collections, Name extends keyof C & string>
   ? Input
   : ValueOf<C, Name>
 
+/** The names of the collections whose values merge. Only `update` can change them. */
+export type MergeableName<C extends Collections> = {
+  [Name in keyof C & string]: C[Name]['merge'] extends { readonly empty: unknown } ? Name : never
+}[keyof C & string]
+
 export interface Collection extends Required<Omit<CollectionOptions, 'schema'>> {
   readonly name: string
   readonly schema: StandardSchemaV1 | undefined
@@ -70,6 +76,15 @@ export interface Collection extends Required<Omit<CollectionOptions, 'schema'>> 
  * const cart = defineCollection<string[]>({ merge: 'multi-value' })
  * ```
  */
+export function defineCollection<T>(
+  options: CollectionOptions<T> & { readonly merge: Mergeable<T> },
+): CollectionOptions<T> & { readonly merge: Mergeable<T> }
+export function defineCollection<T, Input = T>(
+  options: CollectionOptions<T> & { readonly schema: StandardSchemaV1<Input, T> },
+): CollectionOptions<T> & { readonly schema: StandardSchemaV1<Input, T> }
+export function defineCollection<T>(
+  options: CollectionOptions<T> & { readonly schema?: undefined },
+): CollectionOptions<T>
 export function defineCollection<T>(options: CollectionOptions<T>): CollectionOptions<T> {
   return options
 }
@@ -80,8 +95,7 @@ export function resolveCollection(name: string, given: v.InferOutput<typeof Coll
     merge: given.merge,
     schema: given.schema,
     changes: given.changes,
-    onStale:
-      given.onStale ?? (given.merge === 'multi-value' || isMergeable(given.merge) ? 'sibling' : 'refuse'),
+    onStale: given.onStale ?? (given.merge === 'multi-value' ? 'sibling' : 'refuse'),
     logConflicts: given.logConflicts ?? !isMergeable(given.merge),
     conflictRetentionMs: given.conflictRetentionMs,
     maxSiblings: given.maxSiblings,

@@ -6,6 +6,7 @@ import { canonicalJson } from '../../core/validation/json.ts'
 import { count, resolveOptions, text } from '../../core/validation/option-schemas.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
+import { decodeHlcTimestamp } from '../crdt/index.ts'
 import type { Collection } from './collection.ts'
 import { encodeRecordValue, nameOfPolicy, readRecord } from './policy.ts'
 import type { RecordId, RecordState } from './record-state.ts'
@@ -46,8 +47,8 @@ export async function describeConflict(
   collection: Collection,
 ): Promise<Omit<Conflict, 'atMs'>> {
   const dots = state.alive.map(({ replica, count }) => [replica, count])
-  const sides = state.alive.map(({ replica, count, value }) => ({
-    replica,
+  const sides = state.alive.map(({ count, value }) => ({
+    replica: decodeHlcTimestamp(value.at).replica,
     count,
     at: value.at,
     ...('deleted' in value ? { deleted: true } : { deleted: false, value: value.value }),

@@ -4,7 +4,7 @@ import { replanned } from '../../store/sql/replanned.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import type { Collection } from './collection.ts'
-import { encodeContext } from './context.ts'
+import { contextOf, encodeContext } from './context.ts'
 import { recordExists } from './policy.ts'
 import type { FoundRecord } from './read.ts'
 import { loadRecords, readRows, rowBytes } from './record-rows.ts'
@@ -58,7 +58,7 @@ export async function listRecords(
       versions: [],
       error,
     }))
-    records.push({ key: id.key, ...reading, context: encodeContext(id, state.context) })
+    records.push({ key: id.key, ...reading, context: encodeContext(id, contextOf(state, collection.merge)) })
   }
   return { records, next }
 }

@@ -11,20 +11,13 @@ export interface PeerStatus {
   readonly replica: ReplicaId
   /** The time since the last contact. */
   readonly heardAgoMs: number | null
-  /**
-   * The time since this store's last complete pull from the peer. This store has every write that the peer
-   * had at that time.
-   */
+  /** This store has every write that the peer had this long ago. The writes may have come through other members. */
   readonly pulledAgoMs: number | null
-  /**
-   * The time since the peer's last complete pull from this store. The peer has every write that this store
-   * had at that time.
-   */
+  /** The peer has every write that this store had this long ago. */
   readonly hasOursAgoMs: number | null
 }
 
-const INSTANTS = ['heard_at_ms', 'pulled_at_ms', 'has_ours_at_ms'] as const
-type Instant = (typeof INSTANTS)[number]
+const INSTANTS = ['heard_at_ms', 'pulled_at_ms', 'has_ours_at_ms', 'has_all_at_ms'] as const
 
 /**
  * Checks that this store belongs to the replica. On first use, stores the replica's id and set.
@@ -65,18 +58,17 @@ export interface Membership {
 
 /**
  * Stores the settings of a replica that starts, for tools, for processes that only write, and for the cleanup.
- * Without `maxAgeMs`, no deleted record is pruned.
  */
 export async function storeSettings(
   tx: Transaction,
   { set, members }: Membership,
   usesBroker: boolean,
-  maxAgeMs: number | undefined,
+  maxAgeMs: number,
 ): Promise<void> {
   await tx.execute(
     sql`update ${tx.store.table('replica_member')}
       set settings = ${JSON.stringify({ set, members })}, uses_broker = ${Number(usesBroker)},
-        max_age_ms = ${maxAgeMs === undefined ? null : Math.ceil(Math.min(maxAgeMs, FOREVER_MS))} where is_self = 1`,
+        max_age_ms = ${Math.ceil(Math.min(maxAgeMs, FOREVER_MS))} where is_self = 1`,
   )
 }
 
@@ -144,23 +136,56 @@ export async function raiseFloors(tx: Transaction, pruned: VersionVector): Promi
   }
 }
 
+/** Times on this store's clock, for the columns of the same names. Null leaves a column unchanged. */
+export interface PeerTimes {
+  readonly replica: ReplicaId
+  /** Sets `heard_at_ms` to now. */
+  readonly isHeard?: boolean
+  readonly pulledAtMs?: number | null
+  readonly hasOursAtMs?: number | null
+  readonly hasAllAtMs?: number | null
+}
+
 /**
- * Stores the time of a contact or pull (default: now, on the store's clock). The stored time normally only
- * increases, but a time in the future is always replaced.
+ * A stored time normally only increases, but a time in the future is always replaced. The rows are locked in the
+ * order of their names, as in `raiseFloors`. Rows without news are skipped, so that the callers of one office rarely share a row.
  */
-export async function recordPeerTime(
-  on: Store | Transaction,
-  { replica, instant, atMs }: { replica: ReplicaId; instant: Instant; atMs?: number },
-): Promise<void> {
-  const store = 'store' in on ? on.store : on
-  const table = store.table('replica_member')
-  const column = sql.ident(instant)
-  const at = atMs === undefined ? store.dialect.nowMs : sql`${atMs}`
+export async function recordPeerTimes(on: Store | Transaction, peers: readonly PeerTimes[]): Promise<void> {
+  const { table, dialect } = 'store' in on ? on.store : on
+  const columns = [
+    { name: 'replica', type: 'text' } as const,
+    ...INSTANTS.map((name) => ({ name, type: 'bigint' }) as const),
+  ]
+  const rows = peers
+    .toSorted((a, b) => (a.replica < b.replica ? -1 : 1))
+    .map((peer) => [
+      peer.replica,
+      peer.isHeard ? 1 : null,
+      peer.pulledAtMs ?? null,
+      peer.hasOursAtMs ?? null,
+      peer.hasAllAtMs ?? null,
+    ])
+  const assignments = INSTANTS.map((instant) => sql.ident(instant)).map(
+    (at) => sql`${at} = case when member.${at} between excluded.${at} and ${dialect.nowMs} then member.${at}
+      else coalesce(excluded.${at}, member.${at}) end`,
+  )
+  const isKnown = INSTANTS.map((instant) => sql.ident(instant)).map(
+    (at) => sql`(given.${at} is null or stored.${at} between given.${at} and ${dialect.nowMs})`,
+  )
   await on.execute(
-    sql`insert into ${table} as member (replica, ${column}) values (${replica}, ${at})
-      on conflict (replica) do update set ${column} = excluded.${column}
-      where member.${column} is null or member.${column} < excluded.${column}
-        or member.${column} > ${store.dialect.nowMs}`,
+    sql`insert into ${table('replica_member')} as member (${sql.names(columns)})
+      select replica, case when heard_at_ms = 1 then ${dialect.nowMs} end, pulled_at_ms, has_ours_at_ms, has_all_at_ms
+      from ${dialect.rowsAs('given', columns, rows)}
+      where heard_at_ms = 1
+        or not exists (select 1 from ${table('replica_member')} as stored where stored.replica = given.replica and ${sql.join(isKnown, ' and ')})
+      on conflict (replica) do update set ${sql.join(assignments)}`,
+  )
+}
+
+/** Forgets which members had everybody's writes. Call it at a start, because the list of members may have grown. */
+export async function forgetCompleteMembers(tx: Transaction): Promise<void> {
+  await tx.execute(
+    sql`update ${tx.store.table('replica_member')} set has_all_at_ms = null where has_all_at_ms is not null`,
   )
 }
 
@@ -179,9 +204,9 @@ export async function deleteFutureInstants(store: Store): Promise<void> {
 /** Returns all known peers, including former members, sorted by name. */
 export async function readPeers(
   store: Store,
-): Promise<(PeerStatus & { readonly hasOursAtMs: number | null })[]> {
+): Promise<(PeerStatus & { readonly hasOursAtMs: number | null; readonly hasAllAgoMs: number | null })[]> {
   const rows = await store.read<Record<string, unknown>>(
-    sql`select replica, heard_at_ms, pulled_at_ms, has_ours_at_ms, ${store.dialect.nowMs} as now_ms
+    sql`select replica, heard_at_ms, pulled_at_ms, has_ours_at_ms, has_all_at_ms, ${store.dialect.nowMs} as now_ms
       from ${store.table('replica_member')} where is_self = 0 order by replica`,
   )
   return rows.map((row) => {
@@ -193,6 +218,7 @@ export async function readPeers(
       heardAgoMs: ago(row.heard_at_ms),
       pulledAgoMs: ago(row.pulled_at_ms),
       hasOursAgoMs: ago(row.has_ours_at_ms),
+      hasAllAgoMs: ago(row.has_all_at_ms),
       hasOursAtMs: ago(row.has_ours_at_ms) === null ? null : Number(row.has_ours_at_ms),
     }
   })

@@ -2,13 +2,22 @@ import { sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { checkDrift } from '../crdt/hybrid-clock.ts'
 import { compareVectors, decodeHlcTimestamp, emptyVector, type VersionVector } from '../crdt/index.ts'
-import { afterChange, type ChangeSettings } from './after-change.ts'
+import { afterChange, type ChangeSettings, type SettledChange } from './after-change.ts'
 import { readFloors, storedMaxAgeMs } from './members.ts'
+import { settle } from './policy.ts'
 import { PRUNE_MARGIN_MS } from './prune.ts'
-import { changeRecord, loadRecord, loadRecords, type RecordChange, saveRecords } from './record-rows.ts'
+import {
+  changeRecord,
+  loadRecord,
+  loadRecords,
+  type RecordChange,
+  readRows,
+  saveRecords,
+} from './record-rows.ts'
 import { mergeRecords, type RecordId, type RecordState } from './record-state.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 import { readValue } from './values.ts'
+import { isWriterOf } from './writer-name.ts'
 
 export interface IncomingState {
   readonly record: RecordId
@@ -17,7 +26,7 @@ export interface IncomingState {
    * A message older than `maxAgeMs` does not create a record, because the record may have been deleted and
    * pruned since the message was sent.
    */
-  readonly sent?: { readonly atMs: number; readonly maxAgeMs?: number }
+  readonly sent?: { readonly atMs: number; readonly maxAgeMs?: number | undefined }
   /** True for a deletion that this store has got in an earlier pull. */
   readonly isPulledDeletion?: boolean
 }
@@ -47,8 +56,8 @@ export async function mergeIncoming(
   let isOld = false
   let change: MergedChange | undefined
   await changeRecord(tx, incoming.record, async (ours) => {
-    isOld = ours === undefined && (await isTooOld(tx, incoming))
-    change = isOld ? undefined : planMerge(incoming, ours)
+    isOld = ours === undefined && (await isTooOld(tx, incoming.sent))
+    change = isOld ? undefined : planMerge(settings, incoming, ours)
     return change?.after
   })
   if (change === undefined) return { kind: isOld ? 'too-old' : 'known' }
@@ -57,7 +66,7 @@ export async function mergeIncoming(
 }
 
 /**
- * Merges a page of a pull, and returns the number of changed records. The caller has checked the stamps.
+ * Merges a page of an exchange, and returns the number of changed records. The caller has checked the stamps.
  *
  * One transaction merges all records that it can lock at once. If it waited for a row while it holds others, it
  * could deadlock with the application. Each remaining record therefore gets its own transaction.
@@ -66,7 +75,7 @@ export async function mergePage(
   settings: MergeSettings,
   store: Store,
   page: readonly IncomingState[],
-  signal: AbortSignal,
+  signal: AbortSignal | undefined,
 ): Promise<number> {
   const states = await loadRecords(
     store,
@@ -74,7 +83,9 @@ export async function mergePage(
   )
   const floors = page.some(({ isPulledDeletion }) => isPulledDeletion) ? await readFloors(store) : emptyVector
   const planned = page.flatMap((incoming, i) =>
-    states[i] === undefined && wasPruned(incoming, floors) ? [] : (planMerge(incoming, states[i]) ?? []),
+    states[i] === undefined && wasPruned(incoming, floors)
+      ? []
+      : (planMerge(settings, incoming, states[i]) ?? []),
   )
   if (planned.length === 0) return 0
   const saved = await store.transaction((tx) => mergeUnlocked(settings, tx, planned), { signal })
@@ -83,21 +94,33 @@ export async function mergePage(
   for (const { incoming } of planned) {
     if (finished.has(incoming)) continue
     // Usually, a pull from another peer has just merged the same state.
-    if (planMerge(incoming, await loadRecord(store, incoming.record)) === undefined) continue
+    if (planMerge(settings, incoming, await loadRecord(store, incoming.record)) === undefined) continue
     const { kind } = await store.transaction((tx) => mergeIncoming(settings, tx, incoming), { signal })
     if (kind === 'merged') merged++
   }
   return merged
 }
 
-interface MergedChange extends RecordChange {
+interface MergedChange extends SettledChange {
   readonly incoming: IncomingState
 }
 
 /** Returns undefined if the incoming state changes nothing. */
-function planMerge(incoming: IncomingState, before: RecordState | undefined): MergedChange | undefined {
-  const after = before === undefined ? incoming.state : mergeRecords(before, incoming.state)
-  return after === before ? undefined : { record: incoming.record, before, after, incoming }
+function planMerge(
+  { options }: MergeSettings,
+  incoming: IncomingState,
+  before: RecordState | undefined,
+): MergedChange | undefined {
+  const { record, state } = incoming
+  const concurrent = before === undefined ? state : mergeRecords(before, state)
+  if (concurrent === before) return undefined
+  return {
+    record,
+    before,
+    concurrent,
+    after: settle(concurrent, options.collections.get(record.collection)?.merge),
+    incoming,
+  }
 }
 
 /** The plans were made without locks, so each existing record is read and merged again. */
@@ -114,7 +137,7 @@ async function mergeUnlocked(
   )
   const saved = await saveRecords(tx, [
     ...planned.filter(({ before }) => before === undefined),
-    ...existing.flatMap(({ incoming }, i) => (locked[i] && planMerge(incoming, locked[i])) ?? []),
+    ...existing.flatMap(({ incoming }, i) => (locked[i] && planMerge(settings, incoming, locked[i])) ?? []),
   ])
   await afterMerge(settings, tx, saved)
   return saved
@@ -133,25 +156,24 @@ async function afterMerge(
   tx: Transaction,
   changes: readonly MergedChange[],
 ): Promise<void> {
-  for (const { record, before, after, incoming } of changes) {
-    const isConcurrent =
-      before !== undefined && compareVectors(before.context, incoming.state.context) === 'concurrent'
-    await afterChange(settings, tx, { record, before, after, isConcurrent })
-  }
+  for (const change of changes) await afterChange(settings, tx, change)
   await detectLostWrites(settings, tx, changes)
   await warnOfUnreadable(settings.options, changes)
 }
 
-async function isTooOld(tx: Transaction, { sent }: IncomingState): Promise<boolean> {
+/** Returns whether a record that the sender had at `sent.atMs` may have been deleted and pruned since. */
+export async function isTooOld(on: Store | Transaction, sent: IncomingState['sent']): Promise<boolean> {
   if (sent === undefined) return false
-  const ageMs = tx.store.clock.now() - sent.atMs
+  const store = 'store' in on ? on.store : on
+  const ageMs = store.clock.now() - sent.atMs
   if (ageMs > (sent.maxAgeMs ?? Infinity)) return true
-  // A process that started later may have stored a shorter age. No tombstone goes within the margin.
-  return (
-    ageMs > PRUNE_MARGIN_MS / 2 &&
-    (await tx.query(sql`select 1 as found where ${storedMaxAgeMs(tx.store)} < ${Math.floor(ageMs)}`)).length >
-      0
+  // A process that started later may have stored a shorter age. No tombstone goes within the margin, or without an exchange.
+  if (ageMs <= PRUNE_MARGIN_MS / 2) return false
+  const found = await readRows(
+    on,
+    sql`select 1 as found from ${store.table('replica_member')} where has_ours_at_ms is not null and ${storedMaxAgeMs(store)} < ${Math.floor(ageMs)}`,
   )
+  return found.length > 0
 }
 
 /**
@@ -172,6 +194,12 @@ async function warnOfUnreadable(
   { collections, log }: ResolvedReplica,
   changes: readonly RecordChange[],
 ): Promise<void> {
+  const undeclared = changes.find(({ record }) => !collections.has(record.collection))?.record.collection
+  if (undeclared !== undefined)
+    log.warn(
+      'received records of a collection that this member has not declared; check its spelling, or deploy code that declares it',
+      { collection: undeclared },
+    )
   const failures: (RecordId & { error: unknown })[] = []
   for (const { record, after } of changes) {
     const collection = collections.get(record.collection)
@@ -192,10 +220,15 @@ async function detectLostWrites(
   tx: Transaction,
   changes: readonly RecordChange[],
 ): Promise<void> {
-  const ownCount = (state: RecordState | undefined): number => state?.context.get(options.id) ?? 0
-  const raised = changes.filter(({ before, after }) => ownCount(after) > ownCount(before))
+  const raised = changes.flatMap(({ record, before, after }) =>
+    [...after.context]
+      .filter(
+        ([writer, count]) => isWriterOf(options.id, writer) && count > (before?.context.get(writer) ?? 0),
+      )
+      .map(([writer, count]) => ({ record, writer, count })),
+  )
   if (raised.length === 0) return
-  const floor = (await readFloors(tx)).get(options.id) ?? 0
-  const lost = raised.find(({ after }) => ownCount(after) > floor)
+  const floors = await readFloors(tx)
+  const lost = raised.find(({ writer, count }) => count > (floors.get(writer) ?? 0))
   if (lost !== undefined) onLostWrites(lost.record)
 }

@@ -1,4 +1,4 @@
-/** The requests that members send to each other directly, and their answers. pull.ts explains their order. */
+/** The requests that members send to each other directly, and their answers. exchange.ts explains their order. */
 
 import * as v from 'valibot'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
@@ -6,10 +6,10 @@ import { orAbort } from '../../core/time/abort.ts'
 import { count, storedName } from '../../core/validation/option-schemas.ts'
 import { checkSchema } from '../../core/validation/standard-schema.ts'
 import type { ReplicaId } from '../crdt/index.ts'
-import { KEY_HASH_DIGITS } from './buckets.ts'
+import { KEY_HASH_DIGITS } from './sums/buckets.ts'
 
 /**
- * A direct request-response channel to another member, used for pulls and by `confirmed`. Requests and
+ * A direct request-response channel to another member, used for exchanges and by `confirmed`. Requests and
  * responses are JSON values. `httpPeer` implements it over HTTP, but any transport works.
  */
 export interface PeerLink {
@@ -26,11 +26,23 @@ const whole = count(0, Number.MAX_SAFE_INTEGER)
 const bucket = v.pipe(v.string(), v.regex(/^[0-9a-f]{2,}$/), v.maxLength(KEY_HASH_DIGITS))
 /** The collection, the key and the encoded state. */
 const record = [storedName(100), storedName(), v.unknown()] as const
+/** The last field is 1 for a deletion that the receiver has got before. */
+const state = v.tuple([...record, count(0, 1)])
+export type SentState = v.InferOutput<typeof state>
+
+/** How up to date the sender is (see progress.ts). */
+const progress = v.object({
+  /** The checksum of the sender's option `members`. */
+  members: v.string(),
+  /** Each other member, with the ages of its `pulled_at_ms` and `has_all_at_ms`. */
+  ages: v.array(v.tuple([storedName(60), v.nullable(whole), v.nullable(whole)])),
+})
+export type Progress = v.InferOutput<typeof progress>
 
 const Sender = v.object({ v: v.literal(1), set: storedName(60), from: storedName(60) })
 
 const Body = v.variant('ask', [
-  /** Starts a pull. `total` is the checksum of all of the sender's records. */
+  /** Starts an exchange. `total` is the checksum of all of the sender's records. */
   v.object({ ask: v.literal('sums'), total: v.optional(whole) }),
   /** Asks for the checksums of the 16 children of each bucket. */
   v.object({ ask: v.literal('split'), buckets: v.pipe(v.array(bucket), v.maxLength(REQUEST_BUCKETS_MAX)) }),
@@ -42,8 +54,10 @@ const Body = v.variant('ask', [
     after: v.optional(whole),
     maxBytes: count(1, PAGE_BYTES_MAX),
   }),
-  /** Reports a complete pull. The sender now has all of the receiver's writes up to `atMs`. */
-  v.object({ ask: v.literal('pulled'), atMs: whole }),
+  /** Asks the receiver to merge a page of records. `atMs` comes from the answer to `sums`. */
+  v.object({ ask: v.literal('push'), states: v.array(state), atMs: whole }),
+  /** Ends an exchange, and says in which directions it was complete. `atMs` comes from the answer to `sums`. */
+  v.object({ ask: v.literal('done'), atMs: whole, hasPulled: v.boolean(), hasPushed: v.boolean(), progress }),
   /** Asks the receiver to merge and commit one record. `atMs` is the sender's time. */
   v.object({ ask: v.literal('merge'), record: v.tuple(record), atMs: whole }),
 ])
@@ -56,20 +70,23 @@ const ANSWERS = {
   sums: v.object({
     /** When the checksums were read, on the clock of the responding store. */
     atMs: whole,
-    /** The checksums of the top buckets. Null if the totals are equal, which completes the pull. */
+    /** The checksums of the top buckets. Null if the totals are equal. */
     sums: v.nullable(v.string()),
+    progress,
   }),
   split: v.object({ sums: v.string() }),
   states: v.object({
-    /** The last field is 1 for a deletion that the asking replica has got in an earlier pull. */
-    states: v.array(v.tuple([...record, count(0, 1)])),
+    states: v.array(state),
+    /** The digests in the finished buckets that the responding store lacks. */
+    lacking: v.string(),
     /** How many of the buckets are finished. The caller requests the rest again, with `after`. */
     answered: whole,
     after: v.optional(whole),
     /** The number of records that do not fit into any answer. */
     oversized: whole,
   }),
-  pulled: v.object({}),
+  push: v.object({ refused: whole }),
+  done: v.object({}),
   merge: v.object({ isStored: v.boolean() }),
 }
 export type PeerAnswer<Kind extends keyof typeof ANSWERS> = v.InferOutput<(typeof ANSWERS)[Kind]>

@@ -57,6 +57,15 @@ export function recordExists(state: RecordState, policy: MergePolicy): boolean {
   return policy === 'last-writer-wins' ? readRecord(state, policy).exists : !isTombstone(state)
 }
 
+/**
+ * Removes the values that have lost against a deletion under `last-writer-wins`, so that the record is a tombstone.
+ * They can never win again, because a write that replaces the deletion has a later stamp.
+ */
+export function settle(state: RecordState, policy: MergePolicy | undefined): RecordState {
+  if (policy !== 'last-writer-wins' || state.alive.length < 2 || recordExists(state, policy)) return state
+  return { ...state, alive: state.alive.filter(({ value }) => 'deleted' in value) }
+}
+
 export function applyPolicy<T>(versions: readonly RecordVersion<T>[], policy: MergePolicy<T>): Reading<T> {
   const kept = versions.filter((version) => !version.deleted)
   if (policy === 'last-writer-wins') {
@@ -83,8 +92,9 @@ function merged<T>(kept: readonly RecordVersion<T>[], policy: Mergeable<T> | Mer
 }
 
 export function versionsOf<T>(state: RecordState, policy: MergePolicy<T>): RecordVersion<T>[] {
-  return state.alive.map(({ replica, count, value: stored }) => {
+  return state.alive.map(({ count, value: stored }) => {
     const at = decodeHlcTimestamp(stored.at)
+    const { replica } = at
     if ('deleted' in stored) return { replica, count, at, deleted: true, value: undefined }
     return { replica, count, at, deleted: false, value: decodeRecordValue(policy, stored.value) }
   })

@@ -2,7 +2,7 @@
  * Pruning of tombstones, the rows that mark deleted records.
  *
  * If a tombstone were pruned too early, a late message or a pull from an outdated member would restore the
- * record. A tombstone therefore stays until every member has pulled it, and all earlier messages are older
+ * record. A tombstone therefore stays until every member has it, and all earlier messages are older
  * than `maxMessageAgeMs`. Such old messages cannot create a record (see merge-incoming.ts). If that option has
  * changed since the deletion, the longer value counts.
  *
@@ -26,9 +26,8 @@ import { decodeContextColumn } from './record-rows.ts'
 export const PRUNE_MARGIN_MS = 600_000
 
 /**
- * The cutoff time for tombstones, on the store's clock: shortly before the oldest pull of another member. It is null
- * if the time of a member's last pull is unknown or in the future, and if the replica has no peers. Such a replica
- * merges messages of any age (see running.ts), so a late message could restore a pruned record.
+ * The cutoff time for tombstones, on the store's clock: shortly before the time up to which all members have our writes.
+ * It is null if a member's time is unknown or in the future, and if the replica is the only member.
  */
 function pruneBefore(store: Store): Sql {
   const { table, dialect } = store

@@ -5,7 +5,7 @@ import { abortSignal, durationMs, text } from '../../core/validation/option-sche
 import type { Store, Transaction } from '../../store/store.ts'
 import type { ReplicaId } from '../crdt/index.ts'
 import type { Collection } from './collection.ts'
-import { classifyContext, decodeContext, encodeContext } from './context.ts'
+import { classifyContext, contextOf, decodeContext, encodeContext, requiredBy } from './context.ts'
 import { readFloors } from './members.ts'
 import type { Reading } from './policy.ts'
 import { loadRecord } from './record-rows.ts'
@@ -44,7 +44,10 @@ export async function readLocalRecord(
     throwIfAborted(signal)
     const state = (await loadRecord(on, record)) ?? recordState.empty
     if (atLeast === undefined || atLeast === '' || (await hasReceived(on, record, state, atLeast))) {
-      return { ...(await readValue(collection, state)), context: encodeContext(record, state.context) }
+      return {
+        ...(await readValue(collection, state)),
+        context: encodeContext(record, contextOf(state, collection.merge)),
+      }
     }
     const leftMs = endMs - clock.monotonic()
     if (leftMs <= 0) throw new HoldfastError('REPLICA_BEHIND', { collection: collection.name, replica: id })
@@ -59,7 +62,7 @@ export async function hasReceived(
   state: RecordState,
   atLeast: string,
 ): Promise<boolean> {
-  const past = decodeContext(record, atLeast)
+  const past = requiredBy(decodeContext(record, atLeast))
   if (classifyContext(past, state.context, new Map()) !== 'ahead') return true
   return classifyContext(past, state.context, await readFloors(on)) !== 'ahead'
 }

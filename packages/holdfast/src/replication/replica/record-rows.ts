@@ -118,6 +118,34 @@ export async function changeRecord(
   })
 }
 
+/**
+ * Like `changeRecord`, but `change` runs once, because it may have effects of its own in `tx`. If there is no row, an
+ * empty one is inserted first, so that other writers wait for it.
+ */
+export async function changeRecordOnce(
+  tx: Transaction,
+  record: RecordId,
+  change: (state: RecordState) => Promise<RecordState>,
+): Promise<RecordState | undefined> {
+  const found = await changeRecord(tx, record, (state) =>
+    state === undefined ? recordState.empty : undefined,
+  )
+  const before = found ?? recordState.empty
+  const after = await change(before).catch(async (error: unknown) => {
+    // The application may catch the error and commit. If the DELETE fails, the transaction cannot commit.
+    if (found === undefined) await deleteRow(tx, record).catch(() => {})
+    throw error
+  })
+  await saveRecords(tx, [{ record, before, after }])
+  return found
+}
+
+async function deleteRow(tx: Transaction, { collection, key }: RecordId): Promise<void> {
+  await tx.execute(
+    sql`delete from ${tx.store.table('replica_record')} where collection = ${collection} and record_key = ${key}`,
+  )
+}
+
 async function lockRecord(tx: Transaction, { collection, key }: RecordId): Promise<RecordState | undefined> {
   const { dialect } = tx.store
   const [row] = await tx.query<RecordRow>(
@@ -142,7 +170,7 @@ export async function saveRecords<Change extends RecordChange>(
   return [...(await upsert(tx, created, sql`nothing`)), ...(await upsert(tx, updated, replace))]
 }
 
-/** Inserts in the order of the keys, so that two pulls that create the same records cannot deadlock. */
+/** Inserts in the order of the keys, so that two exchanges that create the same records cannot deadlock. */
 async function upsert<Change extends RecordChange>(
   tx: Transaction,
   changes: readonly Change[],

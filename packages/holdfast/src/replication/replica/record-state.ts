@@ -13,17 +13,21 @@ import { nextStamp } from '../crdt/hybrid-clock.ts'
 import {
   compareHlcTimestamps,
   compareVectors,
+  type Dot,
   decodeHlcTimestamp,
   encodeHlcTimestamp,
   encodeVector,
   type HlcTimestamp,
+  includesDot,
   type MultiValue,
   mergeVectors,
   multiValue,
+  nextDot,
   type ReplicaId,
   type VersionVector,
 } from '../crdt/index.ts'
-import { mergeDots } from '../crdt/live-dots.ts'
+import { mergeDots, withLiveDot } from '../crdt/live-dots.ts'
+import { withDot } from '../crdt/version-vector.ts'
 
 /** A value in its JSON form, or a deletion. `at` is an encoded stamp. */
 type StoredVersion =
@@ -42,9 +46,13 @@ export interface RecordId {
 
 interface RecordWrite {
   readonly replica: ReplicaId
+  /** The name in the dot of the write. Default: `replica`. */
+  readonly writer?: ReplicaId
   readonly nowMs: number
   /** The writes that the writer has seen. Default: all stored writes. */
   readonly past?: VersionVector | undefined
+  /** One more write that the writer has seen. */
+  readonly own?: Dot | undefined
   /** The value to write, or undefined to delete the record. */
   readonly value: { readonly json: unknown } | undefined
   /** The new write gets a count above this number, so that it does not reuse a pruned or lost count. */
@@ -60,21 +68,28 @@ interface RecordWrite {
  * later writes would have future stamps too, and the other members would refuse them.
  */
 export function writeRecord(state: RecordState, write: RecordWrite): RecordState {
-  const { replica, nowMs, value, countFloor, past = state.context, maxDriftMs = Infinity } = write
+  const {
+    replica,
+    writer = replica,
+    nowMs,
+    value,
+    countFloor,
+    past = state.context,
+    own,
+    maxDriftMs = Infinity,
+  } = write
+  const isReplaced = (dot: Dot) =>
+    includesDot(past, dot) || (dot.replica === own?.replica && dot.count === own.count)
   const earlier = state.alive.flatMap((dot) => {
     const stamp = decodeHlcTimestamp(dot.value.at)
-    const isReplaced = dot.count <= (past.get(dot.replica) ?? 0)
-    return isReplaced && stamp.wallMs > nowMs + maxDriftMs ? [] : [stamp]
+    return isReplaced(dot) && stamp.wallMs > nowMs + maxDriftMs ? [] : [stamp]
   })
   const at = encodeHlcTimestamp(nextStamp({ ...lastStamp(earlier, replica), replica }, nowMs))
   const version: StoredVersion = value === undefined ? { at, deleted: true } : { at, value: value.json }
-  return recordState.write(aboveFloor(state, replica, countFloor), replica, version, past)
-}
-
-/** Raises the count of `replica` in the context to `floor`, so that its next write gets a higher count. */
-function aboveFloor(state: RecordState, replica: ReplicaId, floor: number): RecordState {
-  if ((state.context.get(replica) ?? 0) >= floor) return state
-  return { ...state, context: new Map(state.context).set(replica, floor) }
+  const seen = mergeVectors(state.context, past)
+  const dot = nextDot(withDot(seen, { replica: writer, count: countFloor }), writer)
+  const kept = state.alive.filter((one) => !isReplaced(one))
+  return { context: withDot(seen, dot), alive: withLiveDot(kept, { ...dot, value: version }) }
 }
 
 function lastStamp(stamps: readonly HlcTimestamp[], replica: ReplicaId): HlcTimestamp {
@@ -104,7 +119,7 @@ export function isTombstone(state: RecordState): boolean {
   return state.alive.every(({ value }) => 'deleted' in value)
 }
 
-/** Returns the hash that selects the record's bucket, and the digest of its state (see buckets.ts). */
+/** Returns the hash that selects the record's bucket, and the digest of its state (see sums/buckets.ts). */
 export function digestOf(
   { collection, key }: RecordId,
   { context, alive }: RecordState,

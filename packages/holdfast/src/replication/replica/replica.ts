@@ -3,7 +3,7 @@ import { Outbox } from '../../messaging/outbox/outbox.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import type { PublishChange } from './after-change.ts'
 import { insertAck } from './confirm.ts'
-import { identify, isIdentified, recordPeerTime } from './members.ts'
+import { identify, isIdentified, recordPeerTimes } from './members.ts'
 import { type Merged, mergeIncoming } from './merge-incoming.ts'
 import { decodeReplicaMessage, encodeReplicaMessage, outboxName, topicOf } from './message.ts'
 import type { RecordId } from './record-state.ts'
@@ -45,7 +45,7 @@ export class LocalReplica {
     }
     await this.identify(tx)
     if (message.kind === 'pulse') {
-      await recordPeerTime(tx, { replica: from, instant: 'heard_at_ms' })
+      await recordPeerTimes(tx, [{ replica: from, isHeard: true }])
       return undefined
     }
     if (message.kind === 'ack') {
@@ -56,7 +56,7 @@ export class LocalReplica {
     const merged = await mergeIncoming(this, tx, {
       record: { collection, key },
       state,
-      ...(maxMessageAgeMs !== undefined && { sent: { atMs: at.wallMs, maxAgeMs: maxMessageAgeMs } }),
+      sent: { atMs: at.wallMs, maxAgeMs: maxMessageAgeMs },
     })
     if (ack !== undefined && merged.kind !== 'too-old') {
       await this.outbox.publish(tx, {

@@ -15,11 +15,11 @@ import type { PeerLink } from './peer-link.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 
 const ReplicationOptions = v.object({
-  /** Connects to the broker that delivers changes. Without one, members receive changes only by pulling. */
+  /** Connects to the broker that delivers changes. Without one, members receive changes only in exchanges. */
   broker: v.optional(functionOf<() => Broker>()),
   /**
-   * A link to each other member. Links are required for pulling and for pruning deleted records. Default:
-   * none.
+   * Links to the members that this replica calls. An exchange works in both directions, so each pair of members
+   * needs at most one link, and a member that is only called needs none. Default: none.
    */
   peers: v.optional(
     valueThat<Readonly<Record<ReplicaId, PeerLink>>>(
@@ -28,9 +28,9 @@ const ReplicationOptions = v.object({
     ),
     {},
   ),
-  /** The average time between two pulls from a peer. Default 10,000. */
+  /** The average time between two exchanges with a peer. Use the same value at all members. Default 10,000. */
   pullIntervalMs: v.optional(durationMs(), 10_000),
-  /** How long a pull waits for one answer of the peer. A pull that makes progress has no limit. Default 300,000. */
+  /** How long an exchange waits for one answer of the peer. An exchange that makes progress has no limit. Default 300,000. */
   pullTimeoutMs: v.optional(durationMs(), 300_000),
   /** The time between two heartbeats over the broker. Default 5,000. */
   heartbeatIntervalMs: v.optional(durationMs(), 5_000),
@@ -60,7 +60,6 @@ export function resolveReplicationOptions(
   const peers = Object.entries(options.peers)
   checkArguments(
     'replica.replication',
-    options.broker !== undefined || peers.length > 0 || 'pass a broker, links to peers, or both',
     ...peers.flatMap(([peer, link]) => [
       (peer !== id && members.includes(peer)) ||
         `peers contains "${peer}", but a peer must be listed in members and cannot be this replica`,

@@ -16,10 +16,16 @@ import { backgroundGroup } from '../../primitives/worker/group.ts'
 import type { Health } from '../../primitives/worker/health.ts'
 import { runTogether } from '../../primitives/worker/run-together.ts'
 import type { ReplicaId } from '../crdt/index.ts'
-import { deleteFutureInstants, readMembership, storeSettings } from './members.ts'
+import { exchange, type PullReport } from './exchange.ts'
+import {
+  deleteFutureInstants,
+  forgetCompleteMembers,
+  readMembership,
+  readPeers,
+  storeSettings,
+} from './members.ts'
 import { encodeReplicaMessage, topicOf } from './message.ts'
 import type { PeerLink } from './peer-link.ts'
-import { type PullReport, pull } from './pull.ts'
 import type { LocalReplica } from './replica.ts'
 import type { ResolvedReplication } from './replication-options.ts'
 
@@ -30,7 +36,7 @@ export interface RunningStats {
   readonly pullsFailed: number
 }
 
-/** Sends and receives changes, and pulls from peers. Opens its own broker, and closes it in `stop`. */
+/** Sends and receives changes, and exchanges records with peers. Opens its own broker, and closes it in `stop`. */
 export class RunningReplica implements Background {
   /** Resolves when the relay and the consumer are ready, even if no peer is reachable. */
   readonly ready: Promise<void>
@@ -97,7 +103,7 @@ export class RunningReplica implements Background {
     const link = peers[peer] as PeerLink
     try {
       await this.#replica.checkStore(this.#replica.store)
-      const report = await pull({ ...this.#replica, peer, link, timeoutMs: pullTimeoutMs, signal })
+      const report = await exchange({ ...this.#replica, peer, link, timeoutMs: pullTimeoutMs, signal })
       this.#pulls++
       return report
     } catch (error) {
@@ -128,14 +134,15 @@ export class RunningReplica implements Background {
     await store.transaction(
       async (tx) => {
         await this.#replica.identify(tx)
-        await storeSettings(tx, options, this.#broker !== undefined, this.#maxAgeMs)
+        await storeSettings(tx, options, this.#broker !== undefined, this.#given.maxMessageAgeMs)
+        await forgetCompleteMembers(tx)
       },
       { signal: life.stopping, timeoutMs: START_TIMEOUT_MS },
     )
     const broker = this.#broker
     const { peers, pullIntervalMs, heartbeatIntervalMs } = this.#given
     const tasks = Object.keys(peers).map((peer) =>
-      periodic(`pull from ${peer}`, pullIntervalMs, (signal) => this.#pull(peer, signal)),
+      periodic(`exchange records with ${peer}`, pullIntervalMs, (signal) => this.#pull(peer, signal)),
     )
     tasks.push(periodic('discard future times', PRUNE_MS, () => deleteFutureInstants(store)))
     if (broker !== undefined) {
@@ -144,9 +151,34 @@ export class RunningReplica implements Background {
         (inner) => runWithin(inner, messages),
         periodic('send a heartbeat', heartbeatIntervalMs, (signal) => this.#pulse(broker, signal)),
       )
-    } else tasks.push(periodic('discard changes', PRUNE_MS, (signal) => this.#discardChanges(signal)))
+    } else {
+      tasks.push(
+        periodic('discard changes', PRUNE_MS, (signal) => this.#discardChanges(signal)),
+        (inner) => this.#watchDelivery(inner),
+      )
+    }
     life.started()
     await runTogether(life, ...tasks)
+  }
+
+  /** Keeps the replica `waiting` while no other member gets its writes: nobody calls, or a peer hangs or refuses them. */
+  #watchDelivery(life: Life): Promise<void> {
+    const { store, options } = this.#replica
+    const intervalMs = Math.max(this.#given.pullIntervalMs, DELIVERY_INTERVAL_MIN_MS)
+    const limitMs = intervalMs * SILENT_INTERVALS_MAX
+    const startedAtMs = life.clock.monotonic()
+    return every(
+      life,
+      { name: 'deliver writes to another member', intervalMs, isDelayed: true },
+      async () => {
+        if (options.members.length === 1 || life.clock.monotonic() - startedAtMs < limitMs) return
+        const peers = (await readPeers(store)).filter(({ replica }) => options.members.includes(replica))
+        if (peers.some(({ hasOursAgoMs }) => hasOursAgoMs !== null && hasOursAgoMs <= limitMs)) return
+        throw new Error(
+          `no member has received all writes of this replica for ${limitMs} ms; check the option peers of all members, and their logs`,
+        )
+      },
+    )
   }
 
   #startMessages(broker: Broker): Background {
@@ -205,7 +237,7 @@ export class RunningReplica implements Background {
     while (await isLeft()) await store.clock.sleep(200, signal)
   }
 
-  /** If no peers are configured, deleted records are never pruned, so a message of any age can be merged. */
+  /** Without peers, no exchange may ever fetch the record of a message that is too old. See also `isTooOld`. */
   get #maxAgeMs(): number | undefined {
     return Object.keys(this.#given.peers).length > 0 ? this.#given.maxMessageAgeMs : undefined
   }
@@ -240,6 +272,9 @@ async function runWithin(life: Life, part: Background): Promise<void> {
 
 /** Limits the first transaction, so that an unresponsive database causes an early error in the log. */
 const START_TIMEOUT_MS = 5_000
+/** After so many times `pullIntervalMs` without a complete exchange, a replica is not `working`. */
+const SILENT_INTERVALS_MAX = 3
+const DELIVERY_INTERVAL_MIN_MS = 500
 /** How often times from the future, and changes that no broker will send, are discarded. */
 const PRUNE_MS = 60_000
 

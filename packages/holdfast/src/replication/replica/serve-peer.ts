@@ -1,27 +1,13 @@
 import { checkArguments } from '../../core/validation/arguments.ts'
-import { replanned } from '../../store/sql/replanned.ts'
-import { sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
-import { type BucketSum, boundsOf, childrenOf, readSums, topBuckets, totalOf } from './buckets.ts'
-import { readStoreNow, recordPeerTime } from './members.ts'
-import { mergeIncoming } from './merge-incoming.ts'
+import { readStoreNow, recordPeerTimes } from './members.ts'
+import { isTooOld, mergeIncoming } from './merge-incoming.ts'
 import { decodeState } from './message.ts'
-import {
-  decodeQuestion,
-  PAGE_BYTES_MAX,
-  PEER_MESSAGE_BYTES_MAX,
-  type PeerAnswer,
-  type PeerRequest,
-  pack,
-  unpack,
-} from './peer-link.ts'
-import { type KeyedRow, parseRow, rowBytes } from './record-rows.ts'
+import { readPage, receivePage } from './pages.ts'
+import { decodeQuestion, type PeerAnswer, type PeerRequest, pack, unpack } from './peer-link.ts'
+import { readProgress, recordExchange } from './progress.ts'
 import type { LocalReplica } from './replica.ts'
-
-/** The peer merges a page in one transaction. */
-const PAGE_RECORDS_MAX = 500
-/** Leaves room for the rest of the page, and for its keys. */
-const RECORD_BYTES_MAX = PEER_MESSAGE_BYTES_MAX - 4 * PAGE_BYTES_MAX
+import { type BucketSum, childrenOf, readDigests, readSums, readTotal, topBuckets } from './sums/buckets.ts'
 
 type Question<Kind> = Extract<PeerRequest, { ask: Kind }>
 
@@ -48,16 +34,27 @@ async function answer(replica: LocalReplica, question: PeerRequest): Promise<Pee
   const { store } = replica
   switch (question.ask) {
     case 'sums':
-      return compareTotals(store, question)
+      return compareTotals(replica, question)
     case 'split':
       return { sums: packSums(await readSums(store, question.buckets.flatMap(childrenOf))) }
-    case 'states': {
-      const { keyHashes, ...page } = await planPage(store, question)
-      return { ...page, states: await readStates(store, question.from, keyHashes) }
+    case 'states':
+      return compareDigests(store, question)
+    case 'push': {
+      const { from: peer, states, atMs } = question
+      if (await isTooOld(store, { atMs })) return { refused: states.length }
+      return { refused: (await receivePage(replica, { peer, states })).refused }
     }
-    case 'pulled':
-      await recordPeerTime(store, { replica: question.from, instant: 'has_ours_at_ms', atMs: question.atMs })
+    case 'done': {
+      const { from: peer, atMs, hasPulled, hasPushed, progress } = question
+      await recordExchange(store, replica.options, {
+        peer,
+        atMs,
+        hasTheirs: hasPushed,
+        hasOurs: hasPulled,
+        progress,
+      })
       return {}
+    }
     case 'merge': {
       const [collection, key, state] = question.record
       const incoming = {
@@ -71,14 +68,39 @@ async function answer(replica: LocalReplica, question: PeerRequest): Promise<Pee
   }
 }
 
-async function compareTotals(store: Store, { from, total }: Question<'sums'>): Promise<PeerAnswer<'sums'>> {
-  await recordPeerTime(store, { replica: from, instant: 'heard_at_ms' })
-  // The clock is read first, so that the checksums cover every write that was committed before `atMs`.
+async function compareTotals(
+  { store, options }: LocalReplica,
+  { from, total }: Question<'sums'>,
+): Promise<PeerAnswer<'sums'>> {
+  // The checksums are read last, so that they cover every write that `atMs` and `progress` claim.
   const atMs = await readStoreNow(store)
-  const sums = await readSums(store, topBuckets())
-  if (totalOf(sums) !== total) return { atMs, sums: packSums(sums) }
-  await recordPeerTime(store, { replica: from, instant: 'has_ours_at_ms', atMs })
-  return { atMs, sums: null }
+  const progress = await readProgress(store, options)
+  if ((await readTotal(store)) === total) return { atMs, progress, sums: null }
+  await recordPeerTimes(store, [{ replica: from, isHeard: true }])
+  return { atMs, progress, sums: packSums(await readSums(store, topBuckets())) }
+}
+
+async function compareDigests(store: Store, question: Question<'states'>): Promise<PeerAnswer<'states'>> {
+  const buckets = question.buckets.map(([bucket, digests]) => [bucket, unpack('digests', digests)] as const)
+  const page = await readPage(store, question.from, { ...question, buckets })
+  const finished = buckets.slice(0, page.answered).filter(([, digests]) => digests.length > 0)
+  const theirs = finished.flatMap(([, digests]) => digests)
+  const ours = new Set(
+    (
+      await readDigests(
+        store,
+        finished.map(([bucket]) => bucket),
+        theirs,
+      )
+    ).flat(),
+  )
+  return {
+    ...page,
+    lacking: pack(
+      'digests',
+      theirs.filter((digest) => !ours.has(digest)),
+    ),
+  }
 }
 
 function packSums(sums: readonly BucketSum[]): string {
@@ -86,47 +108,4 @@ function packSums(sums: readonly BucketSum[]): string {
     'sums',
     sums.map(({ sum }) => sum),
   )
-}
-
-/** Chooses the records of one page by their sizes, before any value is loaded. */
-async function planPage(store: Store, { buckets, after = -1, maxBytes }: Question<'states'>) {
-  const keyHashes: number[] = []
-  let bytes = 0
-  let oversized = 0
-  for (const [answered, [bucket, digests]] of buckets.entries()) {
-    const [low, high] = boundsOf(bucket)
-    const rows = await store.read<{ key_hash: unknown; bytes: unknown }>(
-      replanned(sql`select key_hash, ${rowBytes(store)} as bytes from ${store.table('replica_record')}
-        where key_hash between ${answered === 0 ? Math.max(low, after + 1) : low} and ${high}
-          and not (${store.dialect.isOneOf(sql`digest`, 'bigint', unpack('digests', digests))})
-        order by key_hash limit ${PAGE_RECORDS_MAX - keyHashes.length - oversized}`),
-    )
-    for (const row of rows) {
-      if (Number(row.bytes) > RECORD_BYTES_MAX) oversized++
-      else {
-        keyHashes.push(Number(row.key_hash))
-        bytes += Number(row.bytes)
-      }
-      if (bytes >= maxBytes || keyHashes.length + oversized === PAGE_RECORDS_MAX)
-        return { keyHashes, oversized, answered, after: Number(row.key_hash) }
-    }
-  }
-  return { keyHashes, oversized, answered: buckets.length }
-}
-
-/** Selects by hash, so that a page cannot end between two records whose keys have the same hash. */
-async function readStates(
-  store: Store,
-  asker: string,
-  keyHashes: readonly number[],
-): Promise<PeerAnswer<'states'>['states']> {
-  const { table, dialect } = store
-  const pulledAtMs = sql`(select has_ours_at_ms from ${table('replica_member')}
-    where replica = ${asker} and has_ours_at_ms <= ${dialect.nowMs})`
-  const rows = await store.read<KeyedRow & { was_pulled: unknown }>(
-    replanned(sql`select collection, record_key, vector, siblings,
-        case when dead = 1 and changed_at_ms < ${pulledAtMs} then 1 else 0 end as was_pulled
-      from ${table('replica_record')} where ${dialect.isOneOf(sql`key_hash`, 'bigint', keyHashes)}`),
-  )
-  return rows.map((row) => [row.collection, row.record_key, parseRow(row), Number(row.was_pulled)])
 }

@@ -11,8 +11,8 @@ export interface Staleness {
   readonly peers: readonly PeerStatus[]
   /**
    * How far local reads can lag behind. For example, 5,000 means that all writes older than five seconds have
-   * arrived. The number grows while a member is unreachable. It is null until this replica has pulled from
-   * every other member.
+   * arrived. The number grows while a member is unreachable. It is null until this replica has caught up
+   * with every other member, directly or through others.
    */
   readonly staleMs: number | null
 }
@@ -29,7 +29,7 @@ export async function readStaleness(
   { id, members }: { id: ReplicaId; members: readonly ReplicaId[] },
 ): Promise<Staleness> {
   const found = await readPeers(store)
-  const known = new Map(found.map(({ hasOursAtMs: _, ...peer }) => [peer.replica, peer]))
+  const known = new Map(found.map(({ hasOursAtMs: _, hasAllAgoMs: __, ...peer }) => [peer.replica, peer]))
   for (const replica of members) {
     if (replica === id || known.has(replica)) continue
     known.set(replica, { replica, heardAgoMs: null, pulledAgoMs: null, hasOursAgoMs: null })

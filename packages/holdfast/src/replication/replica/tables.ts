@@ -9,15 +9,18 @@ export const CONFLICT_RETENTION_MS = 30 * 86_400_000
  * `replica_record` has one row per record. A deleted record has `dead` = 1 until its row is pruned.
  * - `record_key`: sorted by code points on every database, so that a prefix is a range of the primary key
  * - `vector`, `siblings`: the context and the current versions
- * - `key_hash`, `digest`: the hashes that pulls compare (see `digestOf`)
+ * - `key_hash`, `digest`: the hashes that exchanges compare (see `digestOf`)
  * - `retention_ms`: of a deleted record, the replica's `max_age_ms` at the deletion
+ *
+ * `replica_epoch` exists only on SQLite. It has one row per process that changes values that merge (see writer-name.ts).
  *
  * `replica_member` has one row per member.
  * - `settings`, `uses_broker`, `max_age_ms`: only in this store's own row (see `storeSettings`)
  * - `count_floor`: the member's highest count in any record that this store has pruned
  * - `heard_at_ms`: the last contact with the member
- * - `pulled_at_ms`: the start of our last complete pull from the member
- * - `has_ours_at_ms`: when the member read our checksums in its last complete pull
+ * - `pulled_at_ms`: this store has every write that the member had at this time
+ * - `has_ours_at_ms`: the member has every write that this store had at this time
+ * - `has_all_at_ms`: the member has every write that any member had at this time
  *
  * `replica_conflict` is the conflict log. The same conflict always gets the same `id`, so it is stored once.
  *
@@ -48,7 +51,8 @@ export const replicaTables: Ddl = ({ table, index }, { dialect, bigint, clustere
   count_floor ${bigint} not null default 0,
   heard_at_ms ${bigint},
   pulled_at_ms ${bigint},
-  has_ours_at_ms ${bigint}
+  has_ours_at_ms ${bigint},
+  has_all_at_ms ${bigint}
 )${clustered}`,
   `create unique index ${index('replica_member_self')} on ${table('replica_member')} (is_self) where is_self = 1`,
   `create table ${table('replica_conflict')} (
@@ -72,6 +76,9 @@ export const replicaTables: Ddl = ({ table, index }, { dialect, bigint, clustere
   primary key (change_id, replica)
 )${clustered}`,
   `create index ${index('replica_ack_at')} on ${table('replica_ack')} (at_ms)`,
+  ...(dialect === 'sqlite'
+    ? [`create table ${table('replica_epoch')} (id text primary key, changes integer not null)`]
+    : []),
 ]
 
 export const replicaExpiries: readonly Expiry[] = [

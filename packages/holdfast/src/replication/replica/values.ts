@@ -3,6 +3,8 @@
  * the output of its own schema. A value is never refused on arrival, because members can run different code.
  */
 
+import { isDeepStrictEqual } from 'node:util'
+import { HoldfastError } from '../../core/errors/errors.ts'
 import { encodeJson } from '../../core/validation/json.ts'
 import { checkSchema } from '../../core/validation/standard-schema.ts'
 import { toCheckedJson } from '../../messaging/checked-json.ts'
@@ -32,6 +34,27 @@ export async function encodeValue(
   const json = JSON.parse(encodeJson(subject, encodeRecordValue(merge, value), maxBytes))
   decodeRecordValue(merge, json)
   return json
+}
+
+/**
+ * Returns the value that `update` changes: an input of the schema, because the result is stored as an input.
+ *
+ * If the schema accepts its own output and leaves it unchanged, that output is such an input, and has its defaults and
+ * coercions. Otherwise a transform would apply twice, so the stored input is returned.
+ * @throws REPLICA_SIBLINGS if no single input stands for all versions; the errors of `readValue`
+ */
+export async function readInput(collection: Collection, state: RecordState): Promise<unknown> {
+  const { name, merge, schema } = collection
+  const { exists, value, values, versions } = await readValue(collection, state)
+  if (values.length > 1)
+    throw new HoldfastError('REPLICA_SIBLINGS', { collection: name, siblings: values.length })
+  if (schema === undefined || !exists) return value
+  const isUnchanged = async () =>
+    isDeepStrictEqual(await checkSchema(name, schema, structuredClone(value)), value)
+  if (await isUnchanged().catch(() => false)) return value
+  const source = versions.findIndex((version) => !version.deleted && isDeepStrictEqual(version.value, value))
+  if (source < 0) throw new HoldfastError('REPLICA_SIBLINGS', { collection: name, siblings: versions.length })
+  return versionsOf(state, merge)[source]?.value
 }
 
 /** @throws PAYLOAD_INVALID if a version that the policy needs is invalid here; REPLICA_MERGE_FAILED */

@@ -1,19 +1,38 @@
 import { randomUUID } from 'node:crypto'
 import * as v from 'valibot'
 import { HoldfastError } from '../../core/errors/errors.ts'
+import { checkArguments } from '../../core/validation/arguments.ts'
 import { flag, oneOf, text } from '../../core/validation/option-schemas.ts'
 import type { Outbox } from '../../messaging/outbox/outbox.ts'
 import type { Transaction } from '../../store/store.ts'
-import { decodeHlcTimestamp, emptyVector, type VersionVector } from '../crdt/index.ts'
+import { decodeHlcTimestamp, emptyVector, type Mergeable, type ReplicaId } from '../crdt/index.ts'
+import { lend } from '../crdt/lent-state.ts'
+import { withDot } from '../crdt/version-vector.ts'
 import { afterChange, type ChangeSettings } from './after-change.ts'
 import type { Collection } from './collection.ts'
-import { classifyContext, covers, decodeContext, encodeContext } from './context.ts'
+import {
+  type ClientContext,
+  classifyContext,
+  contextOf,
+  covers,
+  decodeContext,
+  encodeContext,
+  requiredBy,
+} from './context.ts'
 import { readFloors, readWriteState } from './members.ts'
 import { encodeReplicaMessage, topicOf } from './message.ts'
-import { decodeRecordValue, isMergeable, recordExists } from './policy.ts'
-import { changeRecord } from './record-rows.ts'
-import { hashRecordId, type RecordId, type RecordState, recordState, writeRecord } from './record-state.ts'
-import { encodeValue } from './values.ts'
+import { isMergeable, readRecord, recordExists, settle } from './policy.ts'
+import { changeRecord, changeRecordOnce } from './record-rows.ts'
+import {
+  hashRecordId,
+  isTombstone,
+  type RecordId,
+  type RecordState,
+  recordState,
+  writeRecord,
+} from './record-state.ts'
+import { encodeValue, readInput } from './values.ts'
+import { nameWriter } from './writer-name.ts'
 
 export const WriteOptions = v.object({
   /** The `context` from your last read or write of this record. Default: the record's current context. */
@@ -40,159 +59,187 @@ interface ReplicaWriter extends ChangeSettings {
   readonly outbox: Outbox
 }
 
-/**
- * Computes the new value from the state of the locked record. Returns `{ value: undefined }` to delete the
- * record, or undefined to leave it unchanged.
- */
-export type ComputeValue = (
-  local: RecordState,
-) => Promise<{ readonly value: unknown } | undefined> | { readonly value: unknown } | undefined
+interface Write {
+  readonly collection: Collection
+  readonly record: RecordId
+  readonly given: WriteOptions
+}
 
-/**
- * Stores the new state under the record's lock, logs a conflict if there is one, and publishes the change if
- * the members use a broker.
- */
-export async function write(
-  writer: ReplicaWriter,
+/** The application's function in `update`. Only a value that merges has a writer. */
+export type ChangeValue = (value: never, writer: never) => unknown
+
+/** Room for the name and the counts of one writer, which do not count towards `maxPayloadBytes`. */
+const WRITER_BYTES = 200
+
+/** Writes a value, or deletes the record if `value` is undefined. Returns undefined if there is nothing to delete. */
+export async function putRecord(
+  replica: ReplicaWriter,
   tx: Transaction,
-  { collection, record, given }: { collection: Collection; record: RecordId; given: WriteOptions },
-  decide: ComputeValue,
+  write: Write,
+  value: unknown,
 ): Promise<Change | undefined> {
-  const { options, outbox } = writer
-  const { id: replica, maxDriftMs, maxPayloadBytes } = options
-  let after: RecordState | undefined
-  let seen = emptyVector
-  let isPublished = false
-  const before = await changeRecord(tx, record, async (found) => {
-    after = undefined
-    const local = found ?? recordState.empty
-    const past = await checkWriterContext(tx, { local, collection, record, given, replica })
-    const decided = await decide(local)
-    if (decided === undefined) return undefined
-    if (decided.value !== undefined && missesDeletion(past, local, collection))
+  const { id, maxPayloadBytes } = replica.options
+  const { collection, record } = write
+  let planned: Planned | undefined
+  const before = await changeRecord(tx, record, async (local = recordState.empty) => {
+    planned = undefined
+    const seen = await checkWriterContext(tx, write, local, id)
+    if (value === undefined && isTombstone(local)) return undefined
+    if (value !== undefined && missesDeletion(seen, local, collection))
       throw new HoldfastError('REPLICA_STALE_CONTEXT', { collection: collection.name })
-    const value =
-      decided.value === undefined
-        ? undefined
-        : {
-            json: await encodeValue(
-              collection,
-              mergeWithStored(collection, local, decided.value),
-              maxPayloadBytes,
-            ),
-          }
-    const { countFloor, usesBroker } = await readWriteState(tx, replica)
-    isPublished = usesBroker
-    // A merged value includes all stored versions, whatever the caller has seen.
-    seen = isMergeable(collection.merge) ? local.context : past
-    after = writeRecord(local, {
-      replica,
-      nowMs: tx.store.clock.now(),
-      past: isMergeable(collection.merge) ? ownWrites(local, replica) : past,
-      value,
-      countFloor,
-      maxDriftMs,
-    })
-    return after
+    const encoded =
+      value === undefined ? undefined : { json: await encodeValue(collection, value, maxPayloadBytes) }
+    planned = await plan(replica, tx, collection, { local, seen, writer: id, value: encoded })
+    return planned.after
   })
-  if (after === undefined) return undefined
-  await afterChange(writer, tx, { record, before, after, isConcurrent: false })
+  return planned && announce(replica, tx, write, before, planned)
+}
+
+/** Replaces all versions of the record with the result of `change`. */
+export async function updateRecord(
+  replica: ReplicaWriter,
+  tx: Transaction,
+  write: Write,
+  change: ChangeValue,
+): Promise<Change> {
+  const { id, maxPayloadBytes } = replica.options
+  const { collection, record } = write
+  const { merge } = collection
+  let planned: Planned | undefined
+  const before = await changeRecordOnce(tx, record, async (local) => {
+    const writer = isMergeable(merge) ? await nameWriter(tx, id) : id
+    const { value, maxBytes } = isMergeable(merge)
+      ? await changeMergeable(merge, { local, writer, maxPayloadBytes }, change)
+      : {
+          value: returned(await change((await readInput(collection, local)) as never, undefined as never)),
+          maxBytes: maxPayloadBytes,
+        }
+    const json = await encodeValue(collection, value, maxBytes)
+    planned = await plan(replica, tx, collection, {
+      local,
+      seen: { past: local.context },
+      writer,
+      value: { json },
+    })
+    return planned.after
+  })
+  return announce(replica, tx, write, before, planned as Planned)
+}
+
+/** Also returns the size limit. Merges can make a value larger than `maxPayloadBytes`, and it must then be able to shrink. */
+async function changeMergeable<S>(
+  kind: Mergeable<S>,
+  { local, writer, maxPayloadBytes }: { local: RecordState; writer: ReplicaId; maxPayloadBytes: number },
+  change: ChangeValue,
+): Promise<{ value: S; maxBytes: number }> {
+  // Each call decodes the state again, because a function may change its argument.
+  const read = (): S => {
+    const { exists, value } = readRecord(local, kind)
+    return exists ? (value as S) : kind.decode(JSON.parse(JSON.stringify(kind.encode(kind.empty))))
+  }
+  const stored = read()
+  using loan = lend('replica.update', kind, read(), writer)
+  const changed = loan.accept(returned(await change(loan.state as never, writer as never)) as S)
+  const storedBytes = Buffer.byteLength(JSON.stringify(kind.encode(stored)))
+  const room = local.context.has(writer) ? 0 : WRITER_BYTES
+  return {
+    value: kind.merge(stored, changed),
+    maxBytes: Math.max(maxPayloadBytes + local.context.size * WRITER_BYTES, storedBytes) + room,
+  }
+}
+
+function returned(value: unknown): unknown {
+  checkArguments(
+    'replica.update',
+    value !== undefined || 'the change function returned undefined; it must return the new value',
+  )
+  return value
+}
+
+type Planned = Awaited<ReturnType<typeof plan>>
+
+/** Returns the state after a write, and the writer's context. */
+async function plan(
+  { options }: ReplicaWriter,
+  tx: Transaction,
+  { merge }: Collection,
+  {
+    local,
+    seen,
+    writer,
+    value,
+  }: { local: RecordState; seen: ClientContext; writer: ReplicaId; value: { json: unknown } | undefined },
+) {
+  const { id: replica, maxDriftMs } = options
+  const { countFloor, usesBroker } = await readWriteState(tx, replica)
+  const nowMs = tx.store.clock.now()
+  const concurrent = writeRecord(local, { ...seen, replica, writer, nowMs, value, countFloor, maxDriftMs })
+  const dot = concurrent.alive.findLast((one) => one.replica === writer) as RecordState['alive'][number]
+  const hasGap = (seen.past.get(writer) ?? 0) < (local.context.get(writer) ?? 0)
+  const context = hasGap ? { past: seen.past, own: dot } : { past: withDot(seen.past, dot) }
+  return {
+    concurrent,
+    after: settle(concurrent, merge),
+    at: decodeHlcTimestamp(dot.value.at),
+    context: isMergeable(merge) ? contextOf(concurrent, merge) : context,
+    usesBroker,
+  }
+}
+
+/** Logs a conflict if there is one, and publishes the change if the members use a broker. */
+async function announce(
+  replica: ReplicaWriter,
+  tx: Transaction,
+  { record, given }: Write,
+  before: RecordState | undefined,
+  { concurrent, after, at, context, usesBroker }: Planned,
+): Promise<Change> {
+  const { options, outbox } = replica
+  await afterChange(replica, tx, { record, before, concurrent, after })
   const id = randomUUID()
-  if (isPublished)
+  if (usesBroker)
     await outbox.publish(tx, {
       id,
       topic: topicOf(options.set),
       key: hashRecordId(record),
       payload: encodeReplicaMessage({
         kind: 'change',
-        from: replica,
-        at: ownStamp(after, replica),
+        from: options.id,
+        at,
         ...record,
         state: after,
         ack: given.confirm === true ? id : undefined,
       }),
     })
-  return {
-    id,
-    replica,
-    ...record,
-    context: encodeContext(record, seenAfter(after, replica, { before, seen })),
-  }
-}
-
-/**
- * Returns the writer's context after its write. It normally includes the new write.
- *
- * A version vector cannot have gaps, however. If the writer missed write 4 of this replica, its context
- * cannot include write 5. That writer gets its old context back and must read the record again.
- */
-function seenAfter(
-  after: RecordState,
-  replica: string,
-  { before, seen }: { before: RecordState | undefined; seen: VersionVector },
-): VersionVector {
-  const local = before?.context ?? emptyVector
-  if ((seen.get(replica) ?? 0) < (local.get(replica) ?? 0)) return seen
-  return new Map(seen).set(replica, after.context.get(replica) as number)
-}
-
-/**
- * A write of a `Mergeable` replaces only its own member's version. Suppose that it replaced all versions, and that
- * its store then lost it in a restore. The member's next write would replace it everywhere, and with it the only
- * copy of the other members' changes.
- */
-function ownWrites({ context }: RecordState, replica: string): VersionVector {
-  return new Map([...context].filter(([writer]) => writer === replica))
+  return { id, replica: options.id, ...record, context: encodeContext(record, context) }
 }
 
 /** Returns the writer's context. @throws REPLICA_BEHIND, REPLICA_STALE_CONTEXT, REPLICA_SIBLINGS */
 async function checkWriterContext(
   tx: Transaction,
-  to: {
-    local: RecordState
-    collection: Collection
-    record: RecordId
-    given: WriteOptions
-    replica: string
-  },
-): Promise<VersionVector> {
-  const { local, collection, record, given, replica } = to
-  if (given.context === undefined) return local.context
-  const past = given.context === '' ? emptyVector : decodeContext(record, given.context)
-  const relation = classifyContext(past, local.context, await readFloors(tx))
-  if (relation === 'ahead')
+  { collection, record, given }: Write,
+  local: RecordState,
+  replica: ReplicaId,
+): Promise<ClientContext> {
+  if (given.context === undefined) return { past: local.context }
+  const seen = given.context === '' ? { past: emptyVector } : decodeContext(record, given.context)
+  const floors = await readFloors(tx)
+  if (classifyContext(requiredBy(seen), local.context, floors) === 'ahead')
     throw new HoldfastError('REPLICA_BEHIND', { collection: collection.name, replica })
-  if (relation === 'stale') {
+  if (classifyContext(seen.past, local.context, floors) === 'stale' || seen.own !== undefined) {
     if ((given.onStale ?? collection.onStale) === 'refuse')
       throw new HoldfastError('REPLICA_STALE_CONTEXT', { collection: collection.name })
-    if (local.alive.length >= collection.maxSiblings && !isMergeable(collection.merge)) {
+    if (local.alive.length >= collection.maxSiblings)
       throw new HoldfastError('REPLICA_SIBLINGS', {
         collection: collection.name,
         siblings: local.alive.length,
       })
-    }
   }
-  return past
+  return seen
 }
 
 /** True if the record was deleted after the writer read it. The write must not undo that deletion. */
-function missesDeletion(past: VersionVector, local: RecordState, { merge }: Collection): boolean {
-  if (past.size === 0 || covers(past, local.context)) return false
+function missesDeletion(seen: ClientContext, local: RecordState, { merge }: Collection): boolean {
+  if (requiredBy(seen).size === 0 || covers(requiredBy(seen), local.context)) return false
   return !recordExists(local, merge)
-}
-
-/** Merges the value of a `Mergeable` with the stored versions, so that one write cannot undo another. */
-function mergeWithStored({ merge }: Collection, local: RecordState, value: unknown): unknown {
-  if (!isMergeable(merge)) return value
-  return local.alive.reduce(
-    (sum, { value: stored }) =>
-      'deleted' in stored ? sum : merge.merge(decodeRecordValue(merge, stored.value), sum),
-    value,
-  )
-}
-
-function ownStamp(state: RecordState, replica: string) {
-  const own = state.alive.findLast((dot) => dot.replica === replica)
-  if (own === undefined) throw new Error('the record does not contain the version that was just written')
-  return decodeHlcTimestamp(own.value.at)
 }

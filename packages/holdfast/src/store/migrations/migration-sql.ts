@@ -87,7 +87,7 @@ export function versionSql(
   if (store.dialect.name === 'sqlite')
     return [
       // SQLite has no conditional blocks.
-      ...changes.map((text) => text.replace(/^create (table|(unique )?index)/, '$& if not exists')),
+      ...changes.map((text) => text.replace(/^create (table|trigger|(unique )?index)/, '$& if not exists')),
       ...(outside?.(names) ?? []).map((step) => step.blocking),
       record,
     ]

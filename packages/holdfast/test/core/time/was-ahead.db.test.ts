@@ -18,7 +18,7 @@ import type { Store } from '../../../src/store/store.ts'
 import type { SagaContext } from '../../../src/workflows/saga/definition.ts'
 import { holdfast } from '../../cli/run.ts'
 import { relayAll } from '../../messaging/idle.ts'
-import { openSite, siteOf } from '../../replication/replica/world.ts'
+import { openSite, pulledBy, siteOf } from '../../replication/replica/world.ts'
 import { saga } from '../../workflows/saga/engine.ts'
 import { startRunner } from '../../workflows/saga/stores.ts'
 import { move, openWorld } from '../../workflows/two-phase/world.ts'
@@ -139,8 +139,7 @@ describe.each(inThisRun(storeKinds))('after a clock was ahead, on %s', (kind) =>
 
   it('a pull with a future timestamp does not confirm writes, and is replaced or deleted', async () => {
     const { replica } = siteOf('berlin', opened)
-    const pulled = (from: string, atMs: number) =>
-      replica.answer({ v: 1, set: 'default', from, ask: 'pulled', atMs })
+    const pulled = (from: string, atMs: number) => replica.answer(pulledBy(from, atMs))
     for (const from of ['oslo', 'paris']) await pulled(from, Date.now() + HOUR_MS)
     await misdate('replica_member', 'pulled_at_ms')
     const change = await store.transaction((tx) => replica.put(tx, 'cart', 'k', []))

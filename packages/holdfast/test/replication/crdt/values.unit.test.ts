@@ -78,7 +78,7 @@ describe('the observed-remove set', () => {
 describe('the observed-remove map', () => {
   const map = observedRemoveMap(pnCounter)
   const count = (state: typeof map.empty, replica: string, by: number) =>
-    map.update(state, replica, 'votes', (value) => pnCounter.add(value, replica, by))
+    map.update(state, replica, 'votes', (value, writer) => pnCounter.add(value, writer, by))
   const votes = (state: typeof map.empty) => {
     const value = map.get(state, 'votes')
     return value && pnCounter.total(value)
@@ -96,10 +96,27 @@ describe('the observed-remove map', () => {
     expect(votes(map.merge(removed, count(start, 'b', 2)))).toBe(7n)
   })
 
-  it('keeps the larger count if a counter is recreated during a concurrent update', () => {
+  it('adds up a recreated counter and a concurrent update of the old one', () => {
     const start = count(map.empty, 'a', 5)
     const again = count(map.remove(start, 'a', 'votes'), 'a', 1)
-    expect(votes(map.merge(again, count(start, 'b', 2)))).toBe(7n)
+    expect(votes(map.merge(again, count(start, 'b', 2)))).toBe(8n)
+  })
+
+  it('does not grow while two replicas take turns, or recreate a key', () => {
+    let state = map.empty
+    for (let i = 0; i < 500; i++)
+      state = count(i === 100 ? map.remove(state, 'a', 'votes') : state, i % 2 ? 'a' : 'b', 1)
+    expect([votes(state), map.get(state, 'votes')?.ups.size, state.entries.get('votes')?.length]).toEqual([
+      400n,
+      2,
+      1,
+    ])
+  })
+
+  it('refuses a value that is not derived from the current value', () => {
+    const reset = () =>
+      map.update(map.empty, 'a', 'votes', (_, writer) => pnCounter.add(pnCounter.empty, writer, 1))
+    expect(reset).toThrow('must return its argument')
   })
 
   it('accepts the key __proto__', () => {

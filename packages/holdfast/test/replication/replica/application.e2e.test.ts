@@ -41,7 +41,9 @@ describe('schemas', () => {
       seen: { merge: dates },
     })
     await expect(shop.put('booking', '1', { at: new Date() })).rejects.toThrow('z.coerce.date()')
-    await expect(shop.put('seen', '1', new Date())).rejects.toThrow('expected date')
+    await expect(
+      shop.hf.transaction((tx) => shop.replica.update(tx, 'seen', '1', () => new Date())),
+    ).rejects.toThrow('expected date')
     expect((await shop.replica.status()).records).toBe(0)
   })
 
@@ -205,7 +207,9 @@ it('a clock that is ahead delays only last-writer-wins', async () => {
   {
     using _ahead = vi.spyOn(Date, 'now').mockReturnValue(Date.now() + 3_600_000)
     for (const name of ['price', 'cart', 'offer'] as const) await shop.put(name, 'k', 1)
-    await shop.put('sold', 'k', pnCounter.add(pnCounter.empty, 'shop', 1))
+    await shop.hf.transaction((tx) =>
+      shop.replica.update(tx, 'sold', 'k', (sold, writer) => pnCounter.add(sold, writer, 1)),
+    )
   }
   await office.pull(shop)
   for (const name of ['price', 'sold', 'cart', 'offer'] as const)

@@ -132,12 +132,10 @@ class Campaign {
     const op: Op = { id, site: site.id, record, deleted: deletes, stamp: payload.at, amount }
     this.#model.write(op, stale?.seen ?? known)
     const after: Known = new Set(this.#model.known(site.id, record))
-    // Some clients keep the returned context and reuse it when it may be stale. A stale write can return the
-    // old context unchanged (see `seenAfter` in packages/holdfast/src/replication/replica/write.ts).
+    // Some clients keep the returned context and reuse it when it may be stale.
     if (this.#random() < 0.3) {
       const { context } = change
-      const seen =
-        stale === undefined ? after : context === stale.context ? stale.seen : new Set([...stale.seen, op])
+      const seen = stale === undefined ? after : new Set([...stale.seen, op])
       this.#held.set(`${site.id}/${record}`, { context, seen })
     }
     for (const to of MEMBERS)
@@ -159,7 +157,7 @@ class Campaign {
     const { policy, key, id, deletes, amount, context } = op
     return store.transaction((tx) => {
       const options = context === undefined ? {} : { context }
-      if (deletes) return replica.delete(tx, policy, key, options)
+      if (deletes && policy !== 'stock') return replica.delete(tx, policy, key, options)
       switch (policy) {
         case 'customer':
           return replica.put(tx, policy, key, { name: id }, options)
@@ -168,9 +166,7 @@ class Campaign {
         case 'note':
           return replica.put(tx, policy, key, id, options)
         case 'stock':
-          return replica.update(tx, policy, key, (state) =>
-            pnCounter.add(state ?? pnCounter.empty, replica.id, amount),
-          )
+          return replica.update(tx, policy, key, (state, writer) => pnCounter.add(state, writer, amount))
       }
     })
   }

@@ -66,8 +66,8 @@ export async function openMember<const C extends Collections>(kind: StoreKind, o
     warnings,
     start,
     put: (collection: keyof C & string, key: string, value: unknown) =>
-      hf.transaction((tx) => replica.put(tx, collection, key, value as never)),
-    /** Runs exactly one pull: the one with which a worker starts. */
+      hf.transaction((tx) => replica.put(tx, collection as never, key, value as never)),
+    /** Runs exactly one exchange: the one with which a worker starts. */
     async pull(peer: Peer): Promise<void> {
       const { replication, worker } = await start(peer, { pullIntervalMs: 2_000_000 })
       await until(() => replication.stats().pulls > 0, { intervalMs: 2 })

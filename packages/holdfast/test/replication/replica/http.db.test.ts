@@ -53,7 +53,8 @@ describe('replicas over HTTP', () => {
       { ask: 'split', buckets: Array(257).fill('00') },
       { ask: 'states', buckets: [['00', 'AAAA']], maxBytes: 1 },
       { ask: 'merge', record: ['cart', 'k', {}], atMs: 1 },
-      { ask: 'pulled', atMs: -1 },
+      { ask: 'push', states: [['cart', 'k']], atMs: 1 },
+      { ask: 'done', atMs: -1 },
     ]) {
       const body = JSON.stringify({ v: 1, set: 'default', from: 'paris', ...question })
       expect((await ask(body, `Bearer ${SECRET}`)).status, body).toBe(400)

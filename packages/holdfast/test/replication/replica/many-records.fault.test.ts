@@ -47,9 +47,9 @@ it(`a new member fetches ${RECORDS} records in a small heap and across a kill, a
     await reader.pull(writer)
     expect(writer.traffic.requests).toBeLessThanOrEqual(5)
     expect(writer.traffic.bytes).toBeLessThanOrEqual(100_000)
-    // Only equal checksums end a pull after one request.
+    // Only equal checksums end an exchange after two requests.
     writer.traffic.requests = 0
     await reader.pull(writer)
-    expect(writer.traffic.requests).toBe(1)
+    expect(writer.traffic.requests).toBe(2)
   }
 })

@@ -1,6 +1,6 @@
 /**
- * Runs random writes and deletions on members that exchange them only by pulls, while members join, get lost
- * and prune. The model needs no rule for any of that: a complete pull delivers all that the peer knows.
+ * Runs random writes and deletions on members that exchange them only directly, while members join, get lost
+ * and prune. The model needs no rule for any of that: a complete exchange delivers all that either side knows.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -9,9 +9,9 @@ import { freshStore } from '#support/stores'
 import { createCleanup } from '../../../src/admin/tables/cleanup.ts'
 import { seededRandom } from '../../../src/api/testing/index.ts'
 import { consoleLog } from '../../../src/core/diagnostics/log.ts'
+import { exchange } from '../../../src/replication/replica/exchange.ts'
 import { identify, storeSettings } from '../../../src/replication/replica/members.ts'
 import { PRUNE_MARGIN_MS } from '../../../src/replication/replica/prune.ts'
-import { pull } from '../../../src/replication/replica/pull.ts'
 import { resolveReplicaOptions } from '../../../src/replication/replica/replica-options.ts'
 import { expectedReading, Model, type Op } from './model.ts'
 import { COLLECTIONS, type Site, siteOf } from './world.ts'
@@ -53,7 +53,7 @@ export async function runMembershipCampaign({ seed, operations }: { seed: number
   async function pullFrom(peer: Site, site: Site): Promise<void> {
     await sleep(2) // the stores' clocks count milliseconds
     const given = { store: site.store, options: optionsOf(site), peer: peer.id, link: peer.link }
-    await pull({
+    await exchange({
       ...given,
       timeoutMs: 120_000,
       async publishChange() {},
@@ -62,9 +62,12 @@ export async function runMembershipCampaign({ seed, operations }: { seed: number
     })
     for (const key of KEYS) {
       model.deliver(site.id, key, model.known(peer.id, key))
-      const read = (await site.replica.get('cart', key)).values.flat().sort().join(' ')
-      const wanted = expectedReading('cart', model.siblings(site.id, key), model.known(site.id, key))
-      if (read !== wanted) findings.push(`${site.id} read "${read}" from ${key}, expected "${wanted}"`)
+      model.deliver(peer.id, key, model.known(site.id, key))
+      for (const { id, replica } of [site, peer]) {
+        const read = (await replica.get('cart', key)).values.flat().sort().join(' ')
+        const wanted = expectedReading('cart', model.siblings(id, key), model.known(id, key))
+        if (read !== wanted) findings.push(`${id} read "${read}" from ${key}, expected "${wanted}"`)
+      }
     }
   }
 

@@ -109,9 +109,10 @@ describe('a context', () => {
       ['a', 2],
       ['ü"\u2028', 9_007_199_254_740_991],
     ])
-    const text = encodeContext(RECORD, vector)
+    const context = { past: vector, own: { replica: 'a', count: 5 } }
+    const text = encodeContext(RECORD, context)
     expect(text).toMatch(/^[\w.-]+$/)
-    expect(decodeContext(RECORD, text)).toEqual(vector)
+    expect(decodeContext(RECORD, text)).toEqual(context)
     expect(() => decodeContext({ ...RECORD, key: 'other' }, text)).toThrow(/another record/)
     fc.assert(
       fc.property(fc.string(), (made) => {

@@ -114,7 +114,7 @@ describe.each(inThisRun(storeKinds))('a replica on %s', (kind) => {
     await using paris = await open('paris')
     const add = ({ store, replica }: Site, by: number) =>
       store.transaction((tx) =>
-        replica.update(tx, 'stock', 's', (state) => pnCounter.add(state ?? pnCounter.empty, replica.id, by)),
+        replica.update(tx, 'stock', 's', (state, writer) => pnCounter.add(state, writer, by)),
       )
     await add(berlin, 5)
     await add(paris, -2)
@@ -211,7 +211,7 @@ describe.each(inThisRun(storeKinds))('a replica on %s', (kind) => {
     await Promise.all(
       Array.from({ length: 12 }, () =>
         store.transaction((tx) =>
-          replica.update(tx, 'stock', 's', (state) => pnCounter.add(state ?? pnCounter.empty, 'berlin', 1)),
+          replica.update(tx, 'stock', 's', (state, writer) => pnCounter.add(state, writer, 1)),
         ),
       ),
     )

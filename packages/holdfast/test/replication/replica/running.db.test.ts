@@ -6,7 +6,7 @@ import { until } from '#support/wait'
 import { createCleanup } from '../../../src/admin/tables/cleanup.ts'
 import { memoryBroker } from '../../../src/api/testing/index.ts'
 import { decodeContext, encodeContext } from '../../../src/replication/replica/context.ts'
-import { openSite, type Site } from './world.ts'
+import { openSite, pulledBy, type Site } from './world.ts'
 
 const links = (...sites: readonly Site[]) => Object.fromEntries(sites.map((site) => [site.id, site.link]))
 
@@ -165,8 +165,7 @@ describe.each(inThisRun(storeKinds))('a running replica on %s', (kind) => {
       await expect(put(context)).rejects.toMatchObject({ code: 'REPLICA_STALE_CONTEXT' })
 
       await store.execute('update holdfast_replica_record set changed_at_ms = 1')
-      for (const from of ['oslo', 'paris'])
-        await replica.answer({ v: 1, set: 'default', from, ask: 'pulled', atMs: Date.now() - 60_000 })
+      for (const from of ['oslo', 'paris']) await replica.answer(pulledBy(from, Date.now() - 60_000))
       await using running = startReplication(replica, { peers: links(oslo) })
       await running.ready
       await createCleanup(store).run()
@@ -188,7 +187,7 @@ describe.each(inThisRun(storeKinds))('a running replica on %s', (kind) => {
     // still includes the writes that oslo made to the earlier record.
     await store.execute("insert into holdfast_replica_member (replica, count_floor) values ('oslo', 2)")
     const deleted = decodeContext(record, (await replica.get('customer', 'k')).context)
-    const context = encodeContext(record, new Map(deleted).set('oslo', 2))
+    const context = encodeContext(record, { past: new Map(deleted.past).set('oslo', 2) })
     await store.transaction((tx) => replica.put(tx, 'customer', 'k', { name: 'Ann' }, { context }))
     expect((await replica.get('customer', 'k')).exists).toBe(true)
   })

@@ -5,7 +5,7 @@ import { createReplica, type RecordReplica } from '../../../src/api/replica.ts'
 import { consoleLog, type Logger } from '../../../src/core/diagnostics/log.ts'
 import { pnCounter } from '../../../src/replication/crdt/index.ts'
 import { defineCollection } from '../../../src/replication/replica/collection.ts'
-import type { PeerLink } from '../../../src/replication/replica/peer-link.ts'
+import type { PeerLink, PeerRequest } from '../../../src/replication/replica/peer-link.ts'
 import { LocalReplica } from '../../../src/replication/replica/replica.ts'
 import { resolveReplicaOptions } from '../../../src/replication/replica/replica-options.ts'
 import type { Store, Transaction } from '../../../src/store/store.ts'
@@ -69,4 +69,10 @@ export function siteOf(
       await opened[Symbol.asyncDispose]()
     },
   }
+}
+
+/** The request with which a member reports that it has all of the receiver's writes up to `atMs`. */
+export function pulledBy(from: Member, atMs: number): PeerRequest {
+  const progress = { members: '', ages: [] }
+  return { v: 1, set: 'default', from, ask: 'done', atMs, hasPulled: true, hasPushed: false, progress }
 }

@@ -1,25 +1,24 @@
 /**
- * The hash tree that pulls compare. A *bucket* is a string of hex digits, and contains the records whose
- * `key_hash` starts with these digits. The tree is not stored. Checksums are computed from one index, so they
- * cannot disagree with the records, and writers share no row.
+ * The hash tree that exchanges compare. A *bucket* is a string of hex digits, and contains the records whose
+ * `key_hash` starts with these digits. The checksums of the upper levels are stored (stored-sums.ts). Those of smaller
+ * buckets are computed from one index.
  */
 
-import { replanned } from '../../store/sql/replanned.ts'
-import { type Sql, sql } from '../../store/sql/sql.ts'
-import type { Store } from '../../store/store.ts'
+import { replanned } from '../../../store/sql/replanned.ts'
+import { type Sql, sql } from '../../../store/sql/sql.ts'
+import type { Store } from '../../../store/store.ts'
+import { readStoredSums, STORED_DIGITS } from './stored-sums.ts'
+import { SUM_MASK } from './tables.ts'
 
 export type Bucket = string
 
 export const KEY_HASH_DIGITS = 12
 
-/** With 40 bits per record, a bucket can hold eight million records before SQLite's 64-bit sum overflows. */
-const SUM_MASK = 2n ** 40n - 1n
-
 export function childrenOf(bucket: Bucket): Bucket[] {
   return [...'0123456789abcdef'].map((digit) => bucket + digit)
 }
 
-/** Returns the 256 buckets with which a pull starts. */
+/** Returns the 256 buckets with which an exchange starts. */
 export function topBuckets(): Bucket[] {
   return childrenOf('').flatMap(childrenOf)
 }
@@ -39,6 +38,8 @@ export interface BucketSum {
 
 /** Returns the checksums in the order of `buckets`. */
 export async function readSums(store: Store, buckets: readonly Bucket[]): Promise<BucketSum[]> {
+  if (buckets.every(({ length }) => length <= STORED_DIGITS))
+    return (await readStoredSums(store, buckets)).map((sum, i) => ({ bucket: buckets[i] as Bucket, ...sum }))
   const found = await aggregate(
     store,
     buckets,
@@ -50,19 +51,27 @@ export async function readSums(store: Store, buckets: readonly Bucket[]): Promis
   })
 }
 
-export function totalOf(sums: readonly BucketSum[]): number {
-  return Number(sums.reduce((total, { sum }) => total + BigInt(sum), 0n) & SUM_MASK)
+/** Returns the checksum of all records. */
+export async function readTotal(store: Store): Promise<number> {
+  return ((await readSums(store, ['']))[0] as BucketSum).sum
 }
 
-/** Returns the digests of the records in each bucket. */
-export async function readDigests(store: Store, buckets: readonly Bucket[]): Promise<number[][]> {
+/** Returns the digests of the records in each bucket. With `among`, it omits all other digests. */
+export async function readDigests(
+  store: Store,
+  buckets: readonly Bucket[],
+  among?: readonly number[],
+): Promise<number[][]> {
+  const filter =
+    among === undefined ? sql`` : sql` filter (where ${store.dialect.isOneOf(sql`digest`, 'bigint', among)})`
   const list =
     store.dialect.name === 'postgres' ? sql`string_agg(digest::text, ',')` : sql`group_concat(digest)`
-  return (await aggregate(store, buckets, list)).map((digests) => digests.map(Number))
+  return (await aggregate(store, buckets, sql`${list}${filter}`)).map((digests) => digests.map(Number))
 }
 
 /** Computes a comma-separated list for each bucket. The subquery forces one range scan of the index each. */
 async function aggregate(store: Store, buckets: readonly Bucket[], list: Sql): Promise<string[][]> {
+  if (buckets.length === 0) return []
   const columns = [
     { name: 'place', type: 'integer' },
     { name: 'low', type: 'bigint' },

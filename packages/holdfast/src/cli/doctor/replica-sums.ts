@@ -1,0 +1,25 @@
+import { isHoldfastError } from '../../core/errors/errors.ts'
+import { readMembership } from '../../replication/replica/members.ts'
+import { countWrongSums } from '../../replication/replica/sums/stored-sums.ts'
+import { namesOf } from '../../store/migrations/ddl.ts'
+import type { Store } from '../../store/store.ts'
+import { type DoctorFinding, note, ok, problem } from './finding.ts'
+
+const CHECK = 'replica-sums'
+
+/** Compares a replica's stored checksums with its records. They differ if rows were changed while triggers were off. */
+export async function judgeReplicaSums(store: Store): Promise<DoctorFinding[]> {
+  try {
+    if ((await readMembership(store)) === undefined) return []
+    const wrong = await store.transaction(countWrongSums, { readOnly: true })
+    if (wrong === 0) return [ok(CHECK, "the replica's checksums agree with its records")]
+    const remedy = `exchanges can miss records; to have the checksums computed again, run: delete from ${namesOf(store).table('replica_sum')};`
+    return [problem(CHECK, `${wrong} of the replica's checksums disagree with its records`, remedy)]
+  } catch (error) {
+    if (!isHoldfastError(error)) throw error
+    // Another check reports missing tables.
+    return error.code === 'SCHEMA_VERSION_MISMATCH'
+      ? []
+      : [note(CHECK, "could not check the replica's checksums", error.message)]
+  }
+}

@@ -1,0 +1,77 @@
+/**
+ * Counters, sets, maps and multi-value registers number their changes per writer. If two changes get the same name
+ * and number, a merge drops one of them. That happens if a `change` function passes another name than it was given,
+ * or changes another state than it was given, such as the result of an earlier read.
+ *
+ * `replica.update` and a map's `update` therefore *lend* the state to the function. While the loan lasts, the state
+ * and all states that are derived from it are changed under the lender's name, and only they are accepted as the result.
+ */
+import { checkArguments } from '../../core/validation/arguments.ts'
+import { INTERNALS } from '../../core/validation/private-keys.ts'
+import type { Mergeable } from './mergeable.ts'
+import { checkReplica, type ReplicaId } from './version-vector.ts'
+
+interface Loan {
+  readonly writer: ReplicaId
+  isOpen: boolean
+}
+
+const loans = new WeakMap<object, Loan>()
+
+/** The data type carries its own functions, because it may come from another copy of this module. */
+const LENDING = { attach, loanOf }
+
+/** Lends `state` to a `change` function. Pass its result to `accept`, and dispose of the loan afterwards. */
+export function lend<S>(subject: string, kind: Mergeable<S>, state: S, writer: ReplicaId) {
+  const lending = (kind as { [INTERNALS]?: typeof LENDING })[INTERNALS]
+  const loan: Loan = { writer, isOpen: true }
+  return {
+    state: lending === undefined ? state : lending.attach(state, loan),
+    /** @throws CONFIG_INVALID */
+    accept(result: S): S {
+      checkArguments(
+        subject,
+        lending === undefined ||
+          lending.loanOf(result) === loan ||
+          `the change function must return its argument, changed with the methods of ${kind.kind}; any other state could lose changes`,
+      )
+      return result
+    },
+    [Symbol.dispose](): void {
+      loan.isOpen = false
+    },
+  }
+}
+
+type Method = (state: unknown, ...rest: unknown[]) => unknown
+
+/** Makes the states of `kind` lendable. `changes` names the methods that take a state and a writer. */
+export function lendable<Kind extends object>(kind: Kind, ...changes: (keyof Kind & string)[]): Kind {
+  const methods = kind as Record<string, Method>
+  const underLoan = (method: Method): Method => {
+    return (state, writer, ...rest) => {
+      const loan = loanOf(state)
+      if (loan === undefined) return method(state, writer, ...rest)
+      checkReplica(writer)
+      return attach(method(state, loan.writer, ...rest), loan)
+    }
+  }
+  const merge: Method = (a, b) => {
+    const [merged, loan] = [(methods.merge as Method)(a, b), loanOf(a) ?? loanOf(b)]
+    return loan === undefined ? merged : attach(merged, loan)
+  }
+  const changing = Object.fromEntries(changes.map((name) => [name, underLoan(methods[name] as Method)]))
+  return { ...kind, ...changing, merge, [INTERNALS]: LENDING }
+}
+
+/** Returns a copy, because the state may be shared, as `empty` is. */
+function attach<S>(state: S, loan: Loan): S {
+  const copy = state instanceof Map ? new Map(state) : { ...state }
+  loans.set(copy as object, loan)
+  return copy as S
+}
+
+function loanOf(state: unknown): Loan | undefined {
+  const loan = loans.get(state as object)
+  return loan?.isOpen ? loan : undefined
+}

@@ -1,0 +1,43 @@
+import { AsyncLocalStorage } from 'node:async_hooks'
+import { checkArguments } from '../../core/validation/arguments.ts'
+import type { Store } from '../../store/store.ts'
+import type { RecordId } from './record-state.ts'
+
+interface Turn {
+  readonly store: Store
+  readonly name: string
+  hasEnded: boolean
+}
+
+/** The last write of each record, by the application's transaction. */
+const queues = new WeakMap<object, Map<string, Promise<unknown>>>()
+/** The writes whose `change` function has led to the current call. */
+const enclosing = new AsyncLocalStorage<readonly Turn[]>()
+
+/**
+ * Runs the writes of one record in one transaction one after another. The row's lock does not separate them, so two
+ * branches of a `Promise.all` would both change the same state.
+ * @throws CONFIG_INVALID if the call comes from the `change` function of the same record
+ */
+export function inTurn<T>(
+  { subject, store, tx, record }: { subject: string; store: Store; tx: object; record: RecordId },
+  write: () => Promise<T>,
+): Promise<T> {
+  const name = `${record.collection}\0${record.key}`
+  const outer = enclosing.getStore()?.filter(({ hasEnded }) => !hasEnded) ?? []
+  checkArguments(
+    subject,
+    !outer.some((turn) => turn.store === store && turn.name === name) ||
+      'the change function of an update cannot write its own record; return the new value instead',
+  )
+  const queue = queues.get(tx) ?? new Map<string, Promise<unknown>>()
+  queues.set(tx, queue)
+  const turn: Turn = { store, name, hasEnded: false }
+  const run = () => enclosing.run([...outer, turn], write)
+  const last: Promise<T> = (queue.get(name)?.then(run, run) ?? run()).finally(() => {
+    turn.hasEnded = true
+    if (queue.get(name) === last) queue.delete(name)
+  })
+  queue.set(name, last)
+  return last
+}

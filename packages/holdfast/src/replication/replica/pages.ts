@@ -1,0 +1,97 @@
+/** A page of records, as both sides of an exchange read it for the other side and merge it. */
+
+import { isHoldfastError } from '../../core/errors/errors.ts'
+import { replanned } from '../../store/sql/replanned.ts'
+import { sql } from '../../store/sql/sql.ts'
+import type { Store } from '../../store/store.ts'
+import type { ReplicaId } from '../crdt/index.ts'
+import { checkStamps, type IncomingState, type MergeSettings, mergePage } from './merge-incoming.ts'
+import { decodeState } from './message.ts'
+import { PAGE_BYTES_MAX, PEER_MESSAGE_BYTES_MAX, type SentState } from './peer-link.ts'
+import { type KeyedRow, parseRow, rowBytes } from './record-rows.ts'
+import { type Bucket, boundsOf } from './sums/buckets.ts'
+
+/** The peer merges a page in one transaction. */
+const PAGE_RECORDS_MAX = 500
+/** Leaves room for the rest of the page. */
+const RECORD_BYTES_MAX = PEER_MESSAGE_BYTES_MAX - 4 * PAGE_BYTES_MAX
+
+interface PageRequest {
+  /** Each bucket, with the digests of the records that the peer has. */
+  readonly buckets: readonly (readonly [Bucket, readonly number[]])[]
+  /** The key hash at which the previous page ended, within the first bucket. */
+  readonly after?: number | undefined
+  readonly maxBytes: number
+}
+
+/** Returns the next records that `peer` lacks. The fields are those of the answer to `states` (peer-link.ts). */
+export async function readPage(store: Store, peer: ReplicaId, request: PageRequest) {
+  const { keyHashes, ...page } = await planPage(store, request)
+  return { ...page, states: await readStates(store, peer, keyHashes) }
+}
+
+/** Merges the records of a page. A malformed record, or one with a stamp from the future, is logged and refused. */
+export async function receivePage(
+  settings: MergeSettings & { readonly store: Store },
+  { peer, states, signal }: { peer: ReplicaId; states: readonly SentState[]; signal?: AbortSignal },
+): Promise<{ accepted: readonly IncomingState[]; merged: number; refused: number }> {
+  const { store, options } = settings
+  const accepted: IncomingState[] = []
+  const refusals: { collection: string; key: string; error: unknown }[] = []
+  for (const [collection, key, json, wasPulled] of states) {
+    try {
+      const incoming = {
+        record: { collection, key },
+        state: decodeState(json),
+        isPulledDeletion: wasPulled === 1,
+      }
+      checkStamps(options, incoming, store.clock.now())
+      accepted.push(incoming)
+    } catch (error) {
+      if (!isHoldfastError(error)) throw error
+      refusals.push({ collection, key, error })
+    }
+  }
+  if (refusals.length > 0)
+    options.log.warn('could not merge a record of a peer', { peer, records: refusals.length, ...refusals[0] })
+  return { accepted, merged: await mergePage(settings, store, accepted, signal), refused: refusals.length }
+}
+
+/** Chooses the records of one page by their sizes, before any value is loaded. */
+async function planPage(store: Store, { buckets, after = -1, maxBytes }: PageRequest) {
+  const keyHashes: number[] = []
+  let bytes = 0
+  let oversized = 0
+  for (const [answered, [bucket, digests]] of buckets.entries()) {
+    const [low, high] = boundsOf(bucket)
+    const rows = await store.read<{ key_hash: unknown; bytes: unknown }>(
+      replanned(sql`select key_hash, ${rowBytes(store)} + length(collection) + length(record_key) as bytes from ${store.table('replica_record')}
+        where key_hash between ${answered === 0 ? Math.max(low, after + 1) : low} and ${high}
+          and not (${store.dialect.isOneOf(sql`digest`, 'bigint', digests)})
+        order by key_hash limit ${PAGE_RECORDS_MAX - keyHashes.length - oversized}`),
+    )
+    for (const row of rows) {
+      if (Number(row.bytes) > RECORD_BYTES_MAX) oversized++
+      else {
+        keyHashes.push(Number(row.key_hash))
+        bytes += Number(row.bytes)
+      }
+      if (bytes >= maxBytes || keyHashes.length + oversized === PAGE_RECORDS_MAX)
+        return { keyHashes, oversized, answered, after: Number(row.key_hash) }
+    }
+  }
+  return { keyHashes, oversized, answered: buckets.length }
+}
+
+/** Selects by hash, so that a page cannot end between two records whose keys have the same hash. */
+async function readStates(store: Store, peer: ReplicaId, keyHashes: readonly number[]): Promise<SentState[]> {
+  const { table, dialect } = store
+  const pulledAtMs = sql`(select has_ours_at_ms from ${table('replica_member')}
+    where replica = ${peer} and has_ours_at_ms <= ${dialect.nowMs})`
+  const rows = await store.read<KeyedRow & { was_pulled: unknown }>(
+    replanned(sql`select collection, record_key, vector, siblings,
+        case when dead = 1 and changed_at_ms < ${pulledAtMs} then 1 else 0 end as was_pulled
+      from ${table('replica_record')} where ${dialect.isOneOf(sql`key_hash`, 'bigint', keyHashes)}`),
+  )
+  return rows.map((row) => [row.collection, row.record_key, parseRow(row), Number(row.was_pulled)])
+}

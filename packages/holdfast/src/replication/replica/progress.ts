@@ -1,0 +1,71 @@
+/**
+ * What an exchange proves, also about members that took no part in it.
+ *
+ * A shop may reach only its head office. It still needs a bound for its staleness, and proof that the other shops
+ * have a deletion. Each side therefore reports two times per member, and reads them before its checksums:
+ *
+ * - `pulled_at_ms`: whoever gets all of the sender's records also has that member's writes up to this time.
+ * - `has_all_at_ms`: that member had everybody's writes up to this time, and so those of the receiver.
+ *
+ * Times travel as ages, because the clocks differ. The receiver subtracts them from a time of its own at which the
+ * sender had not read them yet. A slow link therefore makes the result older, and never newer.
+ */
+import { createHash } from 'node:crypto'
+import type { Store } from '../../store/store.ts'
+import type { ReplicaId } from '../crdt/index.ts'
+import { type Membership, type PeerTimes, readPeers, recordPeerTimes } from './members.ts'
+import type { Progress } from './peer-link.ts'
+
+export async function readProgress(store: Store, { members }: Membership): Promise<Progress> {
+  const peers = (await readPeers(store)).filter(({ replica }) => members.includes(replica))
+  const roundUp = (ms: number | null) => (ms === null ? null : ms + 1)
+  return {
+    members: checksumOf(members),
+    ages: peers.map(({ replica, pulledAgoMs, hasAllAgoMs }) => [
+      replica,
+      roundUp(pulledAgoMs),
+      roundUp(hasAllAgoMs),
+    ]),
+  }
+}
+
+interface EndedExchange {
+  readonly peer: ReplicaId
+  /** A time of this store before either side read its progress or the checksums that were compared. */
+  readonly atMs: number
+  readonly hasTheirs: boolean
+  readonly hasOurs: boolean
+  readonly progress: Progress
+}
+
+export async function recordExchange(
+  store: Store,
+  { id, members }: Membership,
+  exchange: EndedExchange,
+): Promise<void> {
+  const { peer, atMs, hasTheirs, hasOurs, progress } = exchange
+  const reported = new Map(progress.ages.map(([member, pulled, hasAll]) => [member, { pulled, hasAll }]))
+  const timeOf = (ageMs: number | null | undefined) => (typeof ageMs === 'number' ? atMs - ageMs : null)
+  // With other lists, "everybody" might not include this replica.
+  const hasSameMembers = progress.members === checksumOf(members)
+  const others = members.filter((member) => member !== id && member !== peer)
+  const rows = others.map((replica): PeerTimes => {
+    const hasAllAtMs = hasSameMembers ? timeOf(reported.get(replica)?.hasAll) : null
+    const pulledAtMs = hasTheirs ? timeOf(reported.get(replica)?.pulled) : null
+    return { replica, pulledAtMs, hasOursAtMs: hasAllAtMs, hasAllAtMs }
+  })
+  const peerHas = [hasOurs ? atMs : null, ...others.map((member) => timeOf(reported.get(member)?.pulled))]
+  const hasAllAtMs = hasSameMembers && !peerHas.includes(null) ? Math.min(...(peerHas as number[])) : null
+  rows.push({
+    replica: peer,
+    isHeard: true,
+    pulledAtMs: hasTheirs ? atMs : null,
+    hasOursAtMs: hasOurs ? atMs : null,
+    hasAllAtMs,
+  })
+  await recordPeerTimes(store, rows)
+}
+
+function checksumOf(members: readonly ReplicaId[]): string {
+  return createHash('sha256').update(JSON.stringify(members.toSorted())).digest('base64url').slice(0, 12)
+}

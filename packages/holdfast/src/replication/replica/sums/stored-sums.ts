@@ -1,0 +1,124 @@
+/**
+ * The stored checksums: those of all records, and of the buckets with two and three digits.
+ *
+ * A trigger appends each change of a digest to `replica_change`, in the writer's transaction. Writers therefore
+ * share no row. A reader first *folds* these rows into `replica_sum`.
+ *
+ * Invariant: in every snapshot, the sums and the unfolded changes add up to the records. A backup is a snapshot, so
+ * equal sums prove equal records also after a restore. If the row of the total is missing, the invariant does not
+ * apply, and the next reader computes all sums from the records.
+ */
+import type { Sweep } from '../../../primitives/worker/expiry.ts'
+import { replanned } from '../../../store/sql/replanned.ts'
+import { type Sql, sql } from '../../../store/sql/sql.ts'
+import type { Store, Transaction } from '../../../store/store.ts'
+import { LEAF_SHIFT, SUM_MASK } from './tables.ts'
+
+export const STORED_DIGITS = 3
+
+const FOLD_LOCK = 7165063410257823n
+const FOLD_ROWS_MAX = 20_000
+/** A row's `bucket` is the bucket's hex digits after a leading 1, so this is the bucket without digits. */
+const TOTAL = 1
+const MASK = sql.raw(String(SUM_MASK))
+
+/** Returns the sums in the order of `buckets`. They cover every write that had committed before the call. */
+export async function readStoredSums(
+  store: Store,
+  buckets: readonly string[],
+): Promise<{ records: number; sum: number }[]> {
+  const numbers = buckets.map((bucket) => Number.parseInt(`1${bucket}`, 16))
+  for (;;) {
+    const [state] = await store.read<{ has_changes: unknown; has_total: unknown }>(
+      sql`select (select 1 from ${store.table('replica_change')} limit 1) as has_changes, ${hasTotal(store)} as has_total`,
+    )
+    if ((state?.has_changes === null && state.has_total !== null) || !(await fold(store))) break
+  }
+  const rows = await store.read<Record<'bucket' | 'records' | 'digests', unknown>>(
+    sql`select bucket, records, digests from ${store.table('replica_sum')} where ${store.dialect.isOneOf(sql`bucket`, 'bigint', numbers)}`,
+  )
+  const found = new Map(rows.map((row) => [Number(row.bucket), row]))
+  return numbers
+    .map((number) => found.get(number))
+    .map((row) => ({ records: Number(row?.records ?? 0), sum: Number(row?.digests ?? 0) }))
+}
+
+/** Keeps `replica_change` small in a store that nobody asks for its sums. */
+export const changeSweep: Sweep = { candidates: (store) => store.table('replica_change'), sweep: fold }
+
+/** Folds one batch of changes, and returns true if more may be left. */
+function fold(store: Store, signal?: AbortSignal): Promise<boolean> {
+  const { table, dialect } = store
+  return store.transaction(
+    async (tx) => {
+      // Without the lock, a reader could miss the rows that another reader is folding.
+      if (dialect.lockIds !== undefined) await tx.query(dialect.lockIds([FOLD_LOCK]))
+      const [state] = await tx.query<{ has_total: unknown }>(sql`select ${hasTotal(store)} as has_total`)
+      if (state?.has_total === null) {
+        await tx.execute(sql`delete from ${table('replica_sum')}`)
+        await moveChanges(
+          tx,
+          sql`true`,
+          () => sql`(${recordsAsChanges(store)} union all select 0, 0, 0) as changes`,
+        )
+        return false
+      }
+      const rows = sql`from ${table('replica_change')} limit ${FOLD_ROWS_MAX}`
+      const isInBatch =
+        dialect.name === 'postgres'
+          ? sql`ctid = any(array(select ctid ${rows}))`
+          : sql`rowid in (select rowid ${rows})`
+      return (await moveChanges(tx, isInBatch, (deleted) => deleted)) === FOLD_ROWS_MAX
+    },
+    { isolation: 'read-committed', signal },
+  )
+}
+
+/** Deletes changes and adds `source` to the sums, both in one snapshot. Returns the number of deleted rows. */
+async function moveChanges(tx: Transaction, where: Sql, source: (deleted: Sql) => Sql): Promise<number> {
+  const { table, dialect } = tx.store
+  const selected = sql`from ${table('replica_change')} where ${where}`
+  const add = (
+    deleted: Sql,
+  ) => sql`insert into ${table('replica_sum')} as stored (bucket, records, digests) ${sumsOf(source(deleted))}
+    on conflict (bucket) do update set records = stored.records + excluded.records, digests = (stored.digests + excluded.digests) & ${MASK}`
+  if (dialect.name === 'sqlite') {
+    await tx.execute(add(sql`(select * ${selected})`))
+    return tx.execute(sql`delete ${selected}`)
+  }
+  const [row] = await tx.query<{ count: unknown }>(
+    replanned(
+      sql`with deleted as (delete ${selected} returning *), added as (${add(sql`deleted`)}) select count(*) from deleted`,
+    ),
+  )
+  return Number(row?.count)
+}
+
+/** Returns the number of stored sums that disagree with the records. It reads the whole index of hashes. */
+export async function countWrongSums(tx: Transaction): Promise<number> {
+  const { store } = tx
+  const folded = sql`(${recordsAsChanges(store)} union all select leaf, -records, -digest from ${store.table('replica_change')}) as changes`
+  const [row] = await tx.query<{ count: unknown }>(
+    sql`select count(*) as count from (
+        select 1 from (${sumsOf(folded)} union all select bucket, -records, -digests from ${store.table('replica_sum')}) as sides
+        group by bucket having sum(records) <> 0 or sum(digests) <> 0
+      ) as wrong where ${hasTotal(store)} is not null`,
+  )
+  return Number(row?.count)
+}
+
+/** Adds up rows of the shape of `replica_change`, for the buckets with three digits, two digits and none. */
+function sumsOf(changes: Sql): Sql {
+  const sum = (column: Sql) => sql`cast(sum(${column}) % (${MASK} + 1) as bigint) & ${MASK}`
+  return sql`select (leaf + 4096) >> shift as bucket, sum(records) as records, ${sum(sql`digests`)} as digests
+    from (select leaf, sum(records) as records, ${sum(sql`digest`)} as digests from ${changes} group by leaf) as leaves
+    cross join (select 0 as shift union all select 4 union all select 12) as levels group by 1`
+}
+
+function recordsAsChanges({ table }: Store): Sql {
+  return sql`select key_hash >> ${sql.raw(String(LEAF_SHIFT))} as leaf, 1 as records, digest & ${MASK} as digest from ${table('replica_record')}`
+}
+
+function hasTotal({ table }: Store): Sql {
+  return sql`(select 1 from ${table('replica_sum')} where bucket = ${TOTAL})`
+}

@@ -1,0 +1,71 @@
+/**
+ * The name under which a store changes values that merge.
+ *
+ * Such a value numbers its changes per writer, and takes the next number from the stored state. A store that has
+ * gone back in time would give a new change the number of a lost change, and a merge would drop one of the two.
+ *
+ * Invariant: a name is used only while the store has every change that was committed under it. Every name stays
+ * in the values that it has changed, so a name must also last as long as possible.
+ *
+ * - PostgreSQL shows in its catalog whether it may have lost commits. The name is derived from those facts, and all
+ *   processes share it.
+ * - An SQLite file does not show whether it is a copy. Each process therefore draws a name, and counts its changes
+ *   both in the file and in memory. If the file has fewer, the process draws another name.
+ *
+ * @see Riak's per-key actor epochs, and the invocation id of Active Directory
+ */
+import { createHash, randomUUID } from 'node:crypto'
+import { namesOf } from '../../store/migrations/ddl.ts'
+import { wakeAfter } from '../../store/orm/call-in.ts'
+import { sql } from '../../store/sql/sql.ts'
+import type { Store, Transaction } from '../../store/store.ts'
+import type { ReplicaId } from '../crdt/index.ts'
+
+/** Returns the name for one change in `tx`, such as `berlin~Zk3v9QxA`. */
+export async function nameWriter(tx: Transaction, member: ReplicaId): Promise<ReplicaId> {
+  const epoch = await (tx.store.dialect.name === 'postgres' ? readServerEpoch(tx) : countInProcessEpoch(tx))
+  return `${member}~${createHash('sha256').update(epoch).digest('base64url').slice(0, 8)}`
+}
+
+export function isWriterOf(member: ReplicaId, writer: ReplicaId): boolean {
+  return writer === member || writer.slice(0, -8) === `${member}~`
+}
+
+/**
+ * A failover or a physical restore starts a server. A copy of a database has another oid. The restore of a dump
+ * gives the table another file, or at least inserts the row of the schema's version again.
+ */
+async function readServerEpoch(tx: Transaction): Promise<string> {
+  const { store } = tx
+  const [row] = await tx.query<{ epoch: string }>(
+    sql`select concat_ws('/', ${store.dialect.serverRun}, (select oid from pg_database where datname = current_database()),
+        pg_relation_filenode(to_regclass(${namesOf(store).table('replica_record')})), (select xmin from ${store.table('schema')})) as epoch`,
+  )
+  return row?.epoch as string
+}
+
+const processEpochs = new WeakMap<Store, { readonly id: string; committed: number }>()
+/** A process whose row was deleted only draws another name. */
+const EPOCHS_MAX = 1_000
+
+async function countInProcessEpoch(tx: Transaction): Promise<string> {
+  const table = tx.store.table('replica_epoch')
+  const epoch = processEpochs.get(tx.store) ?? { id: randomUUID(), committed: 0 }
+  processEpochs.set(tx.store, epoch)
+  const [row] = await tx.query<{ changes: unknown }>(
+    sql`insert into ${table} (id, changes) values (${epoch.id}, 1) on conflict (id) do update set changes = changes + 1 returning changes`,
+  )
+  const changes = Number(row?.changes)
+  if (changes <= epoch.committed) {
+    if (processEpochs.get(tx.store) === epoch) processEpochs.delete(tx.store)
+    return countInProcessEpoch(tx)
+  }
+  if (changes === 1)
+    await tx.execute(
+      sql`delete from ${table} where rowid <= (select max(rowid) from ${table}) - ${EPOCHS_MAX}`,
+    )
+  wakeAfter(tx, () => {
+    epoch.committed = Math.max(epoch.committed, changes)
+  })
+  return epoch.id
+}
