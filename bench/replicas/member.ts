@@ -38,11 +38,8 @@ async function openHoldfast(): Promise<Member> {
   await hf.migrate()
   const collections = { order: defineCollection<{ edition: number }>({ merge: 'last-writer-wins' }) }
   const replica = createReplica(hf, { id, members: ['source', 'target'], collections })
-  // As for PouchDB, only the target pulls. The source's worker runs, and waits for an answer.
-  if (id === 'source')
-    await hf
-      .worker([replica.replication({ peers: { target: { ask: () => new Promise(() => {}) } } })])
-      .start()
+  // As for PouchDB, only the target calls.
+  if (id === 'source') await hf.worker([replica.replication()]).start()
   let replication: ReturnType<typeof replica.replication> | undefined
   return {
     async serve(request, response) {

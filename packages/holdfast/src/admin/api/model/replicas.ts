@@ -3,7 +3,7 @@ import type { Count } from './lists.ts'
 
 export interface ReplicaView {
   readonly replica: string
-  /** An upper bound on how far this replica lags behind. Null until it has pulled from every peer. */
+  /** An upper bound on how far this replica lags behind. Null until it has caught up with every peer. */
   readonly staleMs: number | null
   readonly peers: readonly {
     readonly replica: string
