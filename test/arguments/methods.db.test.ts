@@ -319,7 +319,7 @@ const SUBJECTS: readonly Subject[] = [
       changes: [must('notes')],
       confirmed: [must({ id: 'i' }), required({ writtenBy: 1 })],
       answer: [must({ ask: 'sums', set: 'default', from: 'b' })],
-      replication: [required({ broker: () => broker })],
+      replication: [options({ broker: () => broker })],
       staleness: NOTHING,
       status: NOTHING,
       conflicts: [options()],

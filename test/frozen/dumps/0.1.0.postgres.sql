@@ -349,6 +349,15 @@ begin
     ) as m
     where m.bytes_before < 4194304;
 end $$;
+CREATE FUNCTION holdfast.holdfast_replica_count() RETURNS trigger
+    LANGUAGE plpgsql
+    AS $$
+begin
+  if tg_op = 'TRUNCATE' then delete from "holdfast"."holdfast_replica_sum"; end if;
+  if tg_op in ('UPDATE', 'DELETE') then insert into "holdfast"."holdfast_replica_change" values (old.key_hash >> 36, -1, -(old.digest & 1099511627775)); end if;
+  if tg_op in ('UPDATE', 'INSERT') then insert into "holdfast"."holdfast_replica_change" values (new.key_hash >> 36, 1, (new.digest & 1099511627775)); end if;
+  return null;
+end $$;
 CREATE FUNCTION holdfast.holdfast_saga_assert(held bigint, written bigint) RETURNS integer
     LANGUAGE plpgsql
     AS $$
@@ -634,6 +643,12 @@ CREATE TABLE holdfast.holdfast_replica_ack (
     replica text NOT NULL,
     at_ms bigint NOT NULL
 );
+CREATE TABLE holdfast.holdfast_replica_change (
+    leaf integer NOT NULL,
+    records integer NOT NULL,
+    digest bigint NOT NULL
+);
+ALTER TABLE ONLY holdfast.holdfast_replica_change REPLICA IDENTITY FULL;
 CREATE TABLE holdfast.holdfast_replica_conflict (
     id text NOT NULL,
     collection text NOT NULL,
@@ -653,7 +668,8 @@ CREATE TABLE holdfast.holdfast_replica_member (
     count_floor bigint DEFAULT 0 NOT NULL,
     heard_at_ms bigint,
     pulled_at_ms bigint,
-    has_ours_at_ms bigint
+    has_ours_at_ms bigint,
+    has_all_at_ms bigint
 );
 CREATE TABLE holdfast.holdfast_replica_record (
     collection text NOT NULL,
@@ -666,6 +682,12 @@ CREATE TABLE holdfast.holdfast_replica_record (
     changed_at_ms bigint NOT NULL,
     retention_ms bigint DEFAULT 0 NOT NULL
 );
+CREATE TABLE holdfast.holdfast_replica_sum (
+    bucket integer NOT NULL,
+    records bigint NOT NULL,
+    digests bigint NOT NULL
+)
+WITH (fillfactor='50');
 CREATE TABLE holdfast.holdfast_saga (
     incarnation bigint NOT NULL,
     started_at_ms bigint NOT NULL,
@@ -850,210 +872,212 @@ INSERT INTO holdfast.holdfast_consumer VALUES
 	('tickets', 'kitchen', 'kitchen', 0, NULL, NULL),
 	('replies', 'sagas', 'sagas', 0, NULL, NULL);
 INSERT INTO holdfast.holdfast_dead_letter VALUES
-	('983b5309-70d8-495b-b89e-b3454a43e8d7', 'inbox/billing', 7, 1, 0, NULL, 0, 1798515802880, 1798515798087, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+	('1fe62a09-1fc0-455e-a109-88682f75235f', 'inbox/billing', 7, 1, 0, NULL, 0, 1798565223048, 1798565222226, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 INSERT INTO holdfast.holdfast_fence VALUES
-	('import', 1798515805064000, 'host:15400:8:cf648fe0-38fd/1');
+	('import', 1798565223483000, 'host:23962:8:b046f619-3e41/1');
 INSERT INTO holdfast.holdfast_heartbeat VALUES
-	('c1ada063-636d-4ddf-9fbe-99580274ddb5', 1, 1798515806568, 10000),
-	('849b94d6-7d63-4568-a406-d50fb09480e0', 6, 1798515813890, 10000),
-	('a4372ba4-2599-42ec-93b0-eb485d3405cd', 4, 1798515815857, 10000);
+	('b732e989-c55c-4e74-a4c6-3fa558504dad', 1, 1798565231898, 10000),
+	('0a7c7e43-f2d1-4111-99c8-8e56dd7484fb', 4, 1798565232479, 10000),
+	('8afc4912-b8aa-4566-be38-9347a37587b7', 3, 1798565233538, 10000);
 INSERT INTO holdfast.holdfast_history VALUES
-	(223, 29975263, 0, 0, 0);
+	(1047, 29976087, 0, 0, 0);
 INSERT INTO holdfast.holdfast_id_counter VALUES
 	('ids', 1, 4096);
 INSERT INTO holdfast.holdfast_idempotency_record VALUES
-	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798515797912, 315360000000),
-	('inbox/billing', 'handled', 'orders', 1, NULL, 1798515802472, 315360000000),
-	('inbox/kitchen', 'asking~66w2ll1fg/cook:do', 'tickets', 1, NULL, 1798515802620, 604800000),
-	('participant/messages', 'asking~66w2ll1fg', '', 0, NULL, 1798515802670, 315360000000),
-	('participant/messages', 'asking~66w2ll1fg', 'cook/do', 0, NULL, 1798515802670, 315360000000),
-	('inbox/kitchen', 'cancelled~2fw53fodgy/cook:do', 'tickets', 1, NULL, 1798515802698, 604800000),
-	('participant/messages', 'cancelled~2fw53fodgy', '', 0, NULL, 1798515802732, 315360000000),
-	('participant/messages', 'cancelled~2fw53fodgy', 'cook/do', 0, NULL, 1798515802732, 315360000000),
-	('inbox/billing', 'dead', 'orders', 1, NULL, 1798515802758, 315360000000);
+	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798565222213, 315360000000),
+	('inbox/billing', 'handled', 'orders', 1, NULL, 1798565222995, 315360000000),
+	('inbox/kitchen', 'cancelled~1s2zdy9ngn/cook:do', 'tickets', 1, NULL, 1798565223008, 604800000),
+	('participant/messages', 'cancelled~1s2zdy9ngn', '', 0, NULL, 1798565223017, 315360000000),
+	('participant/messages', 'cancelled~1s2zdy9ngn', 'cook/do', 0, NULL, 1798565223017, 315360000000),
+	('inbox/billing', 'dead', 'orders', 1, NULL, 1798565223028, 315360000000),
+	('inbox/kitchen', 'asking~rkimyp0qc/cook:do', 'tickets', 1, NULL, 1798565223060, 604800000),
+	('participant/messages', 'asking~rkimyp0qc', '', 0, NULL, 1798565223066, 315360000000),
+	('participant/messages', 'asking~rkimyp0qc', 'cook/do', 0, NULL, 1798565223066, 315360000000);
 INSERT INTO holdfast.holdfast_inbox_parked VALUES
-	('inbox/billing', 'orders', 1, 'key parked', 1798515800367001, 2, 1798515798816, 1798568352482, '1798515798097', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
-	('inbox/billing', 'orders', 1, 'key parked', 1798515800367002, 1, 1798515798816, 1798515803026, '1798515798135', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
+	('inbox/billing', 'orders', 1, 'key parked', 1798565222680001, 2, 1798565222403, 1798616435509, '1798565222228', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
+	('inbox/billing', 'orders', 1, 'key parked', 1798565222680002, 1, 1798565222403, 1798565223071, '1798565222229', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
 INSERT INTO holdfast.holdfast_inbox_session VALUES
-	('inbox/kitchen/tickets', 1, 'host:15400:12:cf648fe0-38fd'),
-	('inbox/kitchen/tickets', 7, 'host:15400:12:cf648fe0-38fd'),
-	('inbox/kitchen/tickets', 0, 'host:15400:12:cf648fe0-38fd'),
-	('inbox/kitchen/tickets', 2, 'host:15400:12:cf648fe0-38fd'),
-	('inbox/kitchen/tickets', 3, 'host:15400:12:cf648fe0-38fd'),
-	('inbox/kitchen/tickets', 5, 'host:15400:12:cf648fe0-38fd'),
-	('inbox/kitchen/tickets', 6, 'host:15400:12:cf648fe0-38fd'),
-	('inbox/kitchen/tickets', 4, 'host:15400:12:cf648fe0-38fd'),
-	('inbox/billing/orders', 0, 'host:15400:11:cf648fe0-38fd'),
-	('inbox/billing/orders', 1, 'host:15400:11:cf648fe0-38fd'),
-	('inbox/billing/orders', 2, 'host:15400:11:cf648fe0-38fd'),
-	('inbox/billing/orders', 3, 'host:15400:11:cf648fe0-38fd'),
-	('inbox/billing/orders', 5, 'host:15400:11:cf648fe0-38fd'),
-	('inbox/billing/orders', 6, 'host:15400:11:cf648fe0-38fd'),
-	('inbox/billing/orders', 4, 'host:15400:11:cf648fe0-38fd'),
-	('inbox/billing/orders', 7, 'host:15400:11:cf648fe0-38fd'),
-	('inbox/sagas/replies', 0, 'host:15400:13:cf648fe0-38fd'),
-	('inbox/sagas/replies', 1, 'host:15400:13:cf648fe0-38fd'),
-	('inbox/sagas/replies', 3, 'host:15400:13:cf648fe0-38fd'),
-	('inbox/sagas/replies', 2, 'host:15400:13:cf648fe0-38fd'),
-	('inbox/sagas/replies', 4, 'host:15400:13:cf648fe0-38fd'),
-	('inbox/sagas/replies', 5, 'host:15400:13:cf648fe0-38fd'),
-	('inbox/sagas/replies', 6, 'host:15400:13:cf648fe0-38fd'),
-	('inbox/sagas/replies', 7, 'host:15400:13:cf648fe0-38fd');
+	('inbox/billing/orders', 0, 'host:23962:11:b046f619-3e41'),
+	('inbox/billing/orders', 1, 'host:23962:11:b046f619-3e41'),
+	('inbox/billing/orders', 3, 'host:23962:11:b046f619-3e41'),
+	('inbox/billing/orders', 4, 'host:23962:11:b046f619-3e41'),
+	('inbox/billing/orders', 5, 'host:23962:11:b046f619-3e41'),
+	('inbox/billing/orders', 6, 'host:23962:11:b046f619-3e41'),
+	('inbox/billing/orders', 2, 'host:23962:11:b046f619-3e41'),
+	('inbox/billing/orders', 7, 'host:23962:11:b046f619-3e41'),
+	('inbox/kitchen/tickets', 0, 'host:23962:12:b046f619-3e41'),
+	('inbox/kitchen/tickets', 2, 'host:23962:12:b046f619-3e41'),
+	('inbox/kitchen/tickets', 3, 'host:23962:12:b046f619-3e41'),
+	('inbox/kitchen/tickets', 4, 'host:23962:12:b046f619-3e41'),
+	('inbox/kitchen/tickets', 1, 'host:23962:12:b046f619-3e41'),
+	('inbox/kitchen/tickets', 5, 'host:23962:12:b046f619-3e41'),
+	('inbox/kitchen/tickets', 6, 'host:23962:12:b046f619-3e41'),
+	('inbox/kitchen/tickets', 7, 'host:23962:12:b046f619-3e41'),
+	('inbox/sagas/replies', 0, 'host:23962:13:b046f619-3e41'),
+	('inbox/sagas/replies', 1, 'host:23962:13:b046f619-3e41'),
+	('inbox/sagas/replies', 3, 'host:23962:13:b046f619-3e41'),
+	('inbox/sagas/replies', 2, 'host:23962:13:b046f619-3e41'),
+	('inbox/sagas/replies', 4, 'host:23962:13:b046f619-3e41'),
+	('inbox/sagas/replies', 5, 'host:23962:13:b046f619-3e41'),
+	('inbox/sagas/replies', 7, 'host:23962:13:b046f619-3e41'),
+	('inbox/sagas/replies', 6, 'host:23962:13:b046f619-3e41');
 INSERT INTO holdfast.holdfast_lease VALUES
-	('drained', 'inbox/mail/orders', 'drain', 1, 1798515797623, 600000, NULL),
-	('drained', 'outbox/default', 'drain', 1, 1798515797623, 600000, NULL),
-	('inbox/mail/orders', '0', 'host:15400:2:cf648fe0-38fd', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '2', 'host:15400:2:cf648fe0-38fd', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '1', 'host:15400:2:cf648fe0-38fd', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '3', 'host:15400:2:cf648fe0-38fd', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '4', 'host:15400:2:cf648fe0-38fd', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '5', 'host:15400:2:cf648fe0-38fd', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '7', 'host:15400:2:cf648fe0-38fd', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '6', 'host:15400:2:cf648fe0-38fd', 1, 0, 10000, NULL),
-	('inbox/kitchen/tickets', '0', 'host:15400:12:cf648fe0-38fd', 2, 1798515816084, 10000, NULL),
-	('inbox/kitchen/tickets', '1', 'host:15400:12:cf648fe0-38fd', 2, 1798515816084, 10000, NULL),
-	('inbox/kitchen/tickets', '2', 'host:15400:12:cf648fe0-38fd', 2, 1798515816084, 10000, NULL),
-	('inbox/billing/orders', '0', 'host:15400:11:cf648fe0-38fd', 2, 1798515816088, 10000, NULL),
-	('inbox/billing/orders', '1', 'host:15400:11:cf648fe0-38fd', 2, 1798515816088, 10000, NULL),
-	('inbox/billing/orders', '2', 'host:15400:11:cf648fe0-38fd', 2, 1798515816088, 10000, NULL),
-	('inbox/billing/orders', '3', 'host:15400:11:cf648fe0-38fd', 2, 1798515816088, 10000, NULL),
-	('inbox/billing/orders', '4', 'host:15400:11:cf648fe0-38fd', 2, 1798515816088, 10000, NULL),
-	('inbox/billing/orders', '5', 'host:15400:11:cf648fe0-38fd', 2, 1798515816088, 10000, NULL),
-	('inbox/billing/orders', '6', 'host:15400:11:cf648fe0-38fd', 2, 1798515816088, 10000, NULL),
-	('inbox/billing/orders', '7', 'host:15400:11:cf648fe0-38fd', 2, 1798515816088, 10000, NULL),
-	('inbox/sagas/replies', '0', 'host:15400:13:cf648fe0-38fd', 2, 1798515816127, 10000, NULL),
-	('inbox/sagas/replies', '1', 'host:15400:13:cf648fe0-38fd', 2, 1798515816127, 10000, NULL),
-	('inbox/sagas/replies', '2', 'host:15400:13:cf648fe0-38fd', 2, 1798515816127, 10000, NULL),
-	('inbox/sagas/replies', '3', 'host:15400:13:cf648fe0-38fd', 2, 1798515816127, 10000, NULL),
-	('inbox/sagas/replies', '4', 'host:15400:13:cf648fe0-38fd', 2, 1798515816127, 10000, NULL),
-	('inbox/sagas/replies', '5', 'host:15400:13:cf648fe0-38fd', 2, 1798515816127, 10000, NULL),
-	('inbox/sagas/replies', '6', 'host:15400:13:cf648fe0-38fd', 2, 1798515816127, 10000, NULL),
-	('inbox/sagas/replies', '7', 'host:15400:13:cf648fe0-38fd', 2, 1798515816127, 10000, NULL),
-	('inbox/kitchen/tickets', '3', 'host:15400:12:cf648fe0-38fd', 2, 1798515816084, 10000, NULL),
-	('inbox/kitchen/tickets', '4', 'host:15400:12:cf648fe0-38fd', 2, 1798515816084, 10000, NULL),
-	('inbox/kitchen/tickets', '5', 'host:15400:12:cf648fe0-38fd', 2, 1798515816084, 10000, NULL),
-	('inbox/kitchen/tickets', '6', 'host:15400:12:cf648fe0-38fd', 2, 1798515816084, 10000, NULL),
-	('inbox/kitchen/tickets', '7', 'host:15400:12:cf648fe0-38fd', 2, 1798515816084, 10000, NULL),
-	('drained', 'inbox/billing/orders', 'drain', 1, 1798515803251, 600000, NULL),
-	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798515803251, 600000, NULL),
-	('drained', 'inbox/sagas/replies', 'drain', 1, 1798515803251, 600000, NULL),
-	('drained', 'saga/checkout', 'drain', 1, 1798515803251, 600000, NULL),
-	('drained', 'saga/child', 'drain', 1, 1798515803251, 600000, NULL),
-	('drained', 'saga/index', 'drain', 1, 1798515803251, 600000, NULL),
-	('drained', 'saga/report', 'drain', 1, 1798515803251, 600000, NULL),
-	('drained', 'schedule/report', 'drain', 1, 1798515803251, 600000, NULL),
-	('saga-runners/members', 'host:15400:9:cf648fe0-38fd', 'host:15400:9:cf648fe0-38fd', 1, 1798515815861, 10000, 'a4372ba4-2599-42ec-93b0-eb485d3405cd'),
-	('outbox/default/members', 'host:15400:10:cf648fe0-38fd', 'host:15400:10:cf648fe0-38fd', 1, 1798515815722, 10000, NULL),
-	('inbox/billing/orders/members', 'host:15400:11:cf648fe0-38fd', 'host:15400:11:cf648fe0-38fd', 1, 1798515815857, 10000, NULL),
-	('inbox/kitchen/tickets/members', 'host:15400:12:cf648fe0-38fd', 'host:15400:12:cf648fe0-38fd', 1, 1798515815871, 10000, NULL),
-	('outbox/default', 'mover', 'host:15400:10:cf648fe0-38fd', 1, 1798515815901, 10000, NULL),
-	('inbox/sagas/replies/members', 'host:15400:13:cf648fe0-38fd', 'host:15400:13:cf648fe0-38fd', 1, 1798515815946, 10000, NULL);
+	('drained', 'inbox/mail/orders', 'drain', 1, 1798565222171, 600000, NULL),
+	('drained', 'outbox/default', 'drain', 1, 1798565222171, 600000, NULL),
+	('inbox/mail/orders', '0', 'host:23962:2:b046f619-3e41', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '3', 'host:23962:2:b046f619-3e41', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '1', 'host:23962:2:b046f619-3e41', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '2', 'host:23962:2:b046f619-3e41', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '6', 'host:23962:2:b046f619-3e41', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '5', 'host:23962:2:b046f619-3e41', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '7', 'host:23962:2:b046f619-3e41', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '4', 'host:23962:2:b046f619-3e41', 1, 0, 10000, NULL),
+	('saga-runners/members', 'host:23962:9:b046f619-3e41', 'host:23962:9:b046f619-3e41', 1, 1798565233550, 10000, NULL),
+	('inbox/kitchen/tickets/members', 'host:23962:12:b046f619-3e41', 'host:23962:12:b046f619-3e41', 1, 1798565233566, 10000, NULL),
+	('inbox/billing/orders', '0', 'host:23962:11:b046f619-3e41', 2, 1798565233583, 10000, NULL),
+	('inbox/billing/orders', '1', 'host:23962:11:b046f619-3e41', 2, 1798565233583, 10000, NULL),
+	('inbox/billing/orders', '2', 'host:23962:11:b046f619-3e41', 2, 1798565233583, 10000, NULL),
+	('inbox/billing/orders', '3', 'host:23962:11:b046f619-3e41', 2, 1798565233583, 10000, NULL),
+	('inbox/billing/orders', '4', 'host:23962:11:b046f619-3e41', 2, 1798565233583, 10000, NULL),
+	('inbox/billing/orders', '5', 'host:23962:11:b046f619-3e41', 2, 1798565233583, 10000, NULL),
+	('inbox/billing/orders', '6', 'host:23962:11:b046f619-3e41', 2, 1798565233583, 10000, NULL),
+	('inbox/billing/orders', '7', 'host:23962:11:b046f619-3e41', 2, 1798565233583, 10000, NULL),
+	('inbox/sagas/replies', '0', 'host:23962:13:b046f619-3e41', 2, 1798565233614, 10000, NULL),
+	('inbox/sagas/replies', '1', 'host:23962:13:b046f619-3e41', 2, 1798565233614, 10000, NULL),
+	('inbox/sagas/replies', '2', 'host:23962:13:b046f619-3e41', 2, 1798565233614, 10000, NULL),
+	('inbox/sagas/replies', '3', 'host:23962:13:b046f619-3e41', 2, 1798565233614, 10000, NULL),
+	('inbox/sagas/replies', '4', 'host:23962:13:b046f619-3e41', 2, 1798565233614, 10000, NULL),
+	('inbox/sagas/replies', '5', 'host:23962:13:b046f619-3e41', 2, 1798565233614, 10000, NULL),
+	('inbox/sagas/replies', '6', 'host:23962:13:b046f619-3e41', 2, 1798565233614, 10000, NULL),
+	('inbox/sagas/replies', '7', 'host:23962:13:b046f619-3e41', 2, 1798565233614, 10000, NULL),
+	('inbox/sagas/replies/members', 'host:23962:13:b046f619-3e41', 'host:23962:13:b046f619-3e41', 1, 1798565233572, 10000, NULL),
+	('inbox/kitchen/tickets', '0', 'host:23962:12:b046f619-3e41', 2, 1798565233587, 10000, NULL),
+	('inbox/kitchen/tickets', '1', 'host:23962:12:b046f619-3e41', 2, 1798565233587, 10000, NULL),
+	('inbox/kitchen/tickets', '2', 'host:23962:12:b046f619-3e41', 2, 1798565233587, 10000, NULL),
+	('inbox/kitchen/tickets', '3', 'host:23962:12:b046f619-3e41', 2, 1798565233587, 10000, NULL),
+	('inbox/kitchen/tickets', '4', 'host:23962:12:b046f619-3e41', 2, 1798565233587, 10000, NULL),
+	('inbox/kitchen/tickets', '5', 'host:23962:12:b046f619-3e41', 2, 1798565233587, 10000, NULL),
+	('inbox/kitchen/tickets', '6', 'host:23962:12:b046f619-3e41', 2, 1798565233587, 10000, NULL),
+	('inbox/kitchen/tickets', '7', 'host:23962:12:b046f619-3e41', 2, 1798565233587, 10000, NULL),
+	('drained', 'inbox/billing/orders', 'drain', 1, 1798565223119, 600000, NULL),
+	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798565223119, 600000, NULL),
+	('drained', 'inbox/sagas/replies', 'drain', 1, 1798565223119, 600000, NULL),
+	('drained', 'saga/checkout', 'drain', 1, 1798565223119, 600000, NULL),
+	('drained', 'saga/child', 'drain', 1, 1798565223119, 600000, NULL),
+	('drained', 'saga/index', 'drain', 1, 1798565223119, 600000, NULL),
+	('drained', 'saga/report', 'drain', 1, 1798565223119, 600000, NULL),
+	('drained', 'schedule/report', 'drain', 1, 1798565223119, 600000, NULL),
+	('outbox/default/members', 'host:23962:10:b046f619-3e41', 'host:23962:10:b046f619-3e41', 1, 1798565233545, 10000, NULL),
+	('inbox/billing/orders/members', 'host:23962:11:b046f619-3e41', 'host:23962:11:b046f619-3e41', 1, 1798565233562, 10000, NULL),
+	('outbox/default', 'mover', 'host:23962:10:b046f619-3e41', 1, 1798565233584, 10000, NULL);
 INSERT INTO holdfast.holdfast_lock VALUES
-	('import', 1798515806783000, '[{"mode": "exclusive", "ageMs": 1719, "limit": 1, "behind": 1719000, "holder": "host:15400:8:cf648fe0-38fd/1", "leftMs": 5000}]', 1798515806783);
+	('import', 1798565223483000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:23962:8:b046f619-3e41/1", "leftMs": 5000}]', 1798565223483);
 INSERT INTO holdfast.holdfast_outbox VALUES
-	('replica', 6, 0, 7, 1798515807271, NULL, '610e0778-ad72-48b8-8270-0fee90c73a92', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2bfe553c1-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798515807142001]],"alive":[["berlin",1798515807142001,{"at":"01a2bfe553c1-0000-berlin","value":"soup"}]]}}', NULL),
-	('default', 9, 1, 8, 1798515807293, NULL, 'ab8d7d3b-537f-406b-a6fb-c2663e80a8a3', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
+	('replica', 6, 0, 7, 1798565223840, NULL, '6f96739c-5c05-4a0a-b316-97617edd32cb', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2c2d75d91-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798565223825001]],"alive":[["berlin",1798565223825001,{"at":"01a2c2d75d91-0000-berlin","value":"soup"}]]}}', NULL),
+	('default', 9, 1, 8, 1798565223841, NULL, 'c4fb707e-3a91-4df9-9d38-5f3eee3b407b', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_outbox_floor VALUES
-	('default', 3, '1798515795.14009 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
+	('default', 2, '1798565221.44172 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
 INSERT INTO holdfast.holdfast_outbox_later VALUES
-	(1, 'default', 13, 1798602198137, 1798515798137, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
+	(1, 'default', 13, 1798651622232, 1798565222232, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_queue_group VALUES
-	(9224901330357, 'orders', 'mail', 8),
-	(137857132075761, 'orders', 'billing', 8),
-	(112556595319777, 'tickets', 'kitchen', 8),
-	(18981604427841, 'replies', 'sagas', 8);
+	(94269963631271, 'orders', 'mail', 8),
+	(113226367639705, 'orders', 'billing', 8),
+	(49618787428432, 'replies', 'sagas', 8),
+	(55464306028510, 'tickets', 'kitchen', 8);
 INSERT INTO holdfast.holdfast_queue_head VALUES
 	(1, 6, NULL);
 INSERT INTO holdfast.holdfast_queue_message VALUES
-	(0, 1798515798034, 1798515798816, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
-	(1, 1798515798087, 1798515798816, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
-	(2, 1798515798097, 1798515798816, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
-	(3, 1798515798135, 1798515798816, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
-	(4, 1798515800921, 1798515801285, 11, 0, 'tickets', 'asking~66w2ll1fg/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~66w2ll1fg","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
-	(5, 1798515800921, 1798515801285, 15, 0, 'tickets', 'cancelled~2fw53fodgy/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~2fw53fodgy","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+	(0, 1798565222222, 1798565222403, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
+	(1, 1798565222226, 1798565222403, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
+	(2, 1798565222228, 1798565222403, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
+	(3, 1798565222229, 1798565222403, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
+	(4, 1798565222797, 1798565222855, 11, 0, 'tickets', 'asking~rkimyp0qc/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~rkimyp0qc","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
+	(5, 1798565222797, 1798565222855, 15, 0, 'tickets', 'cancelled~1s2zdy9ngn/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1s2zdy9ngn","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 INSERT INTO holdfast.holdfast_queue_pending VALUES
-	(9224901330357, 0, 1798515798816, 5),
-	(9224901330357, 1, 1798515798816, 7),
-	(9224901330357, 2, 1798515798816, 1),
-	(9224901330357, 3, 1798515798816, 1);
+	(94269963631271, 0, 1798565222403, 5),
+	(94269963631271, 1, 1798565222403, 7),
+	(94269963631271, 2, 1798565222403, 1),
+	(94269963631271, 3, 1798565222403, 1);
 INSERT INTO holdfast.holdfast_queue_topic VALUES
 	('orders', 0, 0),
-	('tickets', 0, 0),
-	('replies', 0, 0);
+	('replies', 0, 0),
+	('tickets', 0, 0);
+INSERT INTO holdfast.holdfast_replica_change VALUES
+	(301, 1, 577638289623);
 INSERT INTO holdfast.holdfast_replica_member VALUES
-	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL);
+	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_replica_record VALUES
-	('cart', 'ada', '[["berlin",1798515807142001]]', '[["berlin",1798515807142001,{"at":"01a2bfe553c1-0000-berlin","value":"soup"}]]', 0, 20686664205384, 20707663355356, 1798515807172, 0);
+	('cart', 'ada', '[["berlin",1798565223825001]]', '[["berlin",1798565223825001,{"at":"01a2c2d75d91-0000-berlin","value":"soup"}]]', 0, 20686664205384, 210584359194839, 1798565223828, 0);
 INSERT INTO holdfast.holdfast_saga VALUES
-	(252594115760597, 1798515798429, NULL, NULL, NULL, 315360000000, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798602198429, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(18268364002165, 1798515798472, NULL, NULL, NULL, 2592000000, 0, 0, 'c844ce28-a31d-4080-bd46-de66772e3655', 'index', NULL, NULL, 'page', '', 'page', NULL, NULL, 'hBSe1SrjMv-5LVbU', '"last"', NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798602198507, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(56709595850249, 1798515798251, NULL, NULL, NULL, 315360000000, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:15400:3:cf648fe0-38fd', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(188786109600467, 1798515798204, NULL, NULL, NULL, 315360000000, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798602200183, 1, 'host:15400:3:cf648fe0-38fd', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(209371066685596, 1798515798236, NULL, NULL, NULL, 315360000000, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:15400:3:cf648fe0-38fd', NULL, NULL, 'running', NULL, 'saga "parent/child"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(36106181138723, 1798515798267, NULL, NULL, NULL, 315360000000, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:15400:3:cf648fe0-38fd', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(17466658649980, 1798515798293, NULL, NULL, NULL, 315360000000, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:15400:3:cf648fe0-38fd', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(247955306841394, 1798515798312, NULL, NULL, NULL, 315360000000, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:15400:3:cf648fe0-38fd', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(133674871592165, 1798515798185, NULL, NULL, NULL, 315360000000, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:15400:3:cf648fe0-38fd', NULL, 1798515802176, 'completed', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(229990212359569, 1798515800327, NULL, 209371066685596, NULL, 315360000000, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, NULL, NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798602202130, 1, 'host:15400:3:cf648fe0-38fd', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(82993384615089, 1798515798389, NULL, NULL, NULL, 315360000000, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:15400:3:cf648fe0-38fd', NULL, NULL, 'stuck', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(186928012573189, 1798515798345, NULL, NULL, NULL, 315360000000, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798579874344, 2, 'host:15400:9:cf648fe0-38fd', NULL, NULL, 'running', NULL, 'retry of do "charge"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(247488566701961, 1798515798387, NULL, NULL, NULL, 315360000000, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798559105983, 2, 'host:15400:9:cf648fe0-38fd', NULL, NULL, 'compensating', NULL, 'retry of compensate "reserve"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(180203745567577, 1798515807078, NULL, NULL, NULL, 315360000000, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798515807078, 1, 'host:15400:9:cf648fe0-38fd', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(27752305266343, 1798515807213, NULL, NULL, NULL, 315360000000, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798515807213, 1, 'host:15400:9:cf648fe0-38fd', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT);
+	(17090418354948, 1798565222274, NULL, NULL, NULL, 315360000000, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798651622274, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(270708624704262, 1798565222280, NULL, NULL, NULL, 2592000000, 0, 0, '3421d0e2-341a-4b93-85f8-301f2c0f8aea', 'index', NULL, NULL, 'page', '', 'page', NULL, NULL, 'hBSe1SrjMv-5LVbU', '"last"', NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798651622291, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(279346866427177, 1798565222242, NULL, NULL, NULL, 315360000000, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798651622655, 1, 'host:23962:3:b046f619-3e41', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(244502307703864, 1798565222253, NULL, NULL, NULL, 315360000000, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:23962:3:b046f619-3e41', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(73014874481136, 1798565222259, NULL, NULL, NULL, 315360000000, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:23962:3:b046f619-3e41', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(5108313273854, 1798565222249, NULL, NULL, NULL, 315360000000, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:23962:3:b046f619-3e41', NULL, NULL, 'running', NULL, 'saga "parent/child"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(77777821395444, 1798565222260, NULL, NULL, NULL, 315360000000, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:23962:3:b046f619-3e41', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(180784793404679, 1798565222262, NULL, NULL, NULL, 315360000000, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:23962:3:b046f619-3e41', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(157304795543556, 1798565222237, NULL, NULL, NULL, 315360000000, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:23962:3:b046f619-3e41', NULL, 1798565222885, 'completed', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(51810798789047, 1798565222725, NULL, 5108313273854, NULL, 315360000000, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, NULL, NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798651622886, 1, 'host:23962:3:b046f619-3e41', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(41369081762944, 1798565222272, NULL, NULL, NULL, 315360000000, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:23962:3:b046f619-3e41', NULL, NULL, 'stuck', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(263352083463606, 1798565222267, NULL, NULL, NULL, 315360000000, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798618355920, 2, 'host:23962:9:b046f619-3e41', NULL, NULL, 'running', NULL, 'retry of do "charge"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(14684826737465, 1798565222270, NULL, NULL, NULL, 315360000000, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798628444469, 2, 'host:23962:9:b046f619-3e41', NULL, NULL, 'compensating', NULL, 'retry of compensate "reserve"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(71102367284823, 1798565223796, NULL, NULL, NULL, 315360000000, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798565223796, 1, 'host:23962:9:b046f619-3e41', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(164657371485007, 1798565223833, NULL, NULL, NULL, 315360000000, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798565223833, 1, 'host:23962:9:b046f619-3e41', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT);
 INSERT INTO holdfast.holdfast_saga_call VALUES
-	(133674871592165, 1798515799854, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798515800012, NULL),
-	(188786109600467, 1798515799854, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798515800029, NULL),
-	(209371066685596, 1798515799854, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798515800030, NULL),
-	(56709595850249, 1798515799854, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798515800051, NULL),
-	(133674871592165, 1798515800114, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798515800182, NULL),
-	(188786109600467, 1798515800116, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798515800182, NULL),
-	(209371066685596, 1798515800117, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798515800182, NULL),
-	(188786109600467, 1798515800183, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798602200183, 1798515800183, NULL),
-	(209371066685596, 1798515800184, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(56709595850249, 1798515800131, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798515800267, NULL),
-	(36106181138723, 1798515799854, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798515800461, NULL),
-	(17466658649980, 1798515799854, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798515800480, NULL),
-	(247955306841394, 1798515799854, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798515800501, NULL),
-	(36106181138723, 1798515800576, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798515800749, NULL),
-	(17466658649980, 1798515800598, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798515800749, NULL),
-	(247955306841394, 1798515800609, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798515800749, NULL),
-	(186928012573189, 1798515799854, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798515800824, NULL),
-	(17466658649980, 1798515800824, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL),
-	(247955306841394, 1798515800824, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL),
-	(229990212359569, 1798515802130, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798602202130, 1798515802130, NULL),
-	(247488566701961, 1798515802151, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798515802268, NULL),
-	(82993384615089, 1798515802174, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798515802268, NULL),
-	(247488566701961, 1798515802300, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798515802300, NULL),
-	(82993384615089, 1798515802301, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798515802301, NULL),
-	(180203745567577, 1798515807089, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798515807165, NULL),
-	(180203745567577, 1798515807176, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(186928012573189, 1798515800978, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798515801109}', 1798579874344, NULL, NULL),
-	(82993384615089, 1798515799854, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798515802111, NULL),
-	(247488566701961, 1798515799854, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798515802361}', 1798559105983, 1798515802110, NULL),
-	(133674871592165, 1798515800184, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, 1798515802125, NULL);
+	(157304795543556, 1798565222551, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798565222573, NULL),
+	(5108313273854, 1798565222551, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798565222585, NULL),
+	(279346866427177, 1798565222551, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798565222575, NULL),
+	(244502307703864, 1798565222552, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798565222590, NULL),
+	(73014874481136, 1798565222552, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798565222657, NULL),
+	(157304795543556, 1798565222602, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798565222654, NULL),
+	(279346866427177, 1798565222604, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798565222654, NULL),
+	(5108313273854, 1798565222606, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798565222654, NULL),
+	(244502307703864, 1798565222607, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798565222654, NULL),
+	(279346866427177, 1798565222655, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798651622655, 1798565222655, NULL),
+	(5108313273854, 1798565222656, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(77777821395444, 1798565222552, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798565222717, NULL),
+	(180784793404679, 1798565222552, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798565222720, NULL),
+	(263352083463606, 1798565222552, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798565222722, NULL),
+	(73014874481136, 1798565222686, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798565222751, NULL),
+	(263352083463606, 1798565222742, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798565222775}', 1798618355920, NULL, NULL),
+	(77777821395444, 1798565222740, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798565222778, NULL),
+	(180784793404679, 1798565222741, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798565222778, NULL),
+	(77777821395444, 1798565222780, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL),
+	(180784793404679, 1798565222780, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL),
+	(14684826737465, 1798565222844, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798565222848, NULL),
+	(14684826737465, 1798565222848, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798565222848, NULL),
+	(51810798789047, 1798565222886, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798651622886, 1798565222886, NULL),
+	(41369081762944, 1798565222881, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798565222898, NULL),
+	(41369081762944, 1798565222898, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798565222898, NULL),
+	(157304795543556, 1798565222656, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, 1798565222871, NULL),
+	(14684826737465, 1798565222552, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798565222914}', 1798628444469, 1798565222833, NULL),
+	(41369081762944, 1798565222552, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798565222866, NULL),
+	(71102367284823, 1798565223796, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798565223801, NULL),
+	(71102367284823, 1798565223803, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_saga_runner VALUES
 	('checkout', ''),
 	('child', ''),
 	('index', ''),
 	('report', ''),
-	('checkout', 'host:15400:9:cf648fe0-38fd'),
-	('child', 'host:15400:9:cf648fe0-38fd'),
-	('index', 'host:15400:9:cf648fe0-38fd'),
-	('report', 'host:15400:9:cf648fe0-38fd');
+	('checkout', 'host:23962:9:b046f619-3e41'),
+	('child', 'host:23962:9:b046f619-3e41'),
+	('index', 'host:23962:9:b046f619-3e41'),
+	('report', 'host:23962:9:b046f619-3e41');
 INSERT INTO holdfast.holdfast_saga_schedule VALUES
-	('report', 1798515798814, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:15400:9:cf648fe0-38fd","isFunction":true}]', NULL, NULL);
+	('report', 1798565222524, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:23962:9:b046f619-3e41","isFunction":true}]', NULL, NULL);
 INSERT INTO holdfast.holdfast_saga_signal VALUES
-	(1798515807227662, 'signalled', 36106181138723, 'checkout', 'approved', '99231185-d492-4d68-9c56-1cab002af06b', 'null', 1798515807228, NULL),
-	(1798515807241718, 'cancelled', 247955306841394, 'checkout', '/cancel', '01adc04a-837f-4d5c-beaa-4620ba5a7dc0', NULL, 1798515807242, NULL);
+	(1798565223835324, 'signalled', 73014874481136, 'checkout', 'approved', 'd788d377-a857-4822-ae36-4853a988fb79', 'null', 1798565223835, NULL),
+	(1798565223838179, 'cancelled', 180784793404679, 'checkout', '/cancel', '7d0993ab-de51-4f58-8d5f-097902a7c89b', NULL, 1798565223838, NULL);
 INSERT INTO holdfast.holdfast_schema VALUES
 	(1, 1, 1);
 INSERT INTO holdfast.holdfast_two_phase VALUES
-	('86d54458881ffb28c0f5a68a', '15b531c1160f71c4', 'commit', '{"bank":"7724566489193106683/5"}', 'af30eade-2f8b-46e3-9289-0946eb59efae', 1798515804260, 1798515804349, 1798515804586, NULL, 970, 315360000000),
-	('6d5d4757b64a7ccda8079336', '15b531c1160f71c4', 'commit', '{"bank":"7724566489193106683/5"}', 'af30eade-2f8b-46e3-9289-0946eb59efae', 1798515804795, 1798515804862, NULL, NULL, 974, 315360000000);
+	('f7ea47febfb119cc0ded2000', '4a1b73f39667ffd7', 'commit', '{"bank":"7724778802453106153/5"}', '806faf2c-cc4a-4680-b8bb-14f07fbfa6d8', 1798565223348, 1798565223374, 1798565223422, NULL, 957, 315360000000),
+	('3a444c9cb9927bcea172ba12', '4a1b73f39667ffd7', 'commit', '{"bank":"7724778802453106153/5"}', '806faf2c-cc4a-4680-b8bb-14f07fbfa6d8', 1798565223447, 1798565223459, NULL, NULL, 961, 315360000000);
 INSERT INTO holdfast.holdfast_two_phase_log VALUES
-	('default', '15b531c1160f71c4', '{"shop":"7724566489193106683/5 15140090 7724566489193106683/5 15140090","bank":"7724566489193106683/5 15140090 7724566489193106683/5 15140090"}', 0);
+	('default', '4a1b73f39667ffd7', '{"shop":"7724778802453106153/5 1441716 7724778802453106153/5 1441716","bank":"7724778802453106153/5 1441716 7724778802453106153/5 1441716"}', 0);
 INSERT INTO holdfast.holdfast_two_phase_receipt VALUES
-	('15b531c1160f71c4', 'bank', 1798515804260, '86d54458881ffb28c0f5a68a');
+	('4a1b73f39667ffd7', 'bank', 1798565223348, 'f7ea47febfb119cc0ded2000');
 INSERT INTO public.effect VALUES
 	('request', ''),
 	('completed reserve', ''),
@@ -1068,14 +1092,14 @@ INSERT INTO public.effect VALUES
 	('stuck reserve', ''),
 	('completed ship', ''),
 	('billing handled', ''),
-	('asking cook', '["replies","asking~66w2ll1fg","cook"]'),
-	('cancelled cook', '["replies","cancelled~2fw53fodgy","cook"]'),
+	('cancelled cook', '["replies","cancelled~1s2zdy9ngn","cook"]'),
+	('asking cook', '["replies","asking~rkimyp0qc","cook"]'),
 	('transfer finished credit', ''),
 	('transfer finished debit', ''),
 	('transfer decided credit', ''),
 	('crashed reserve', ''),
-	('given', '{"key":"47728c50-d409-83de-972f-c0d6f98d4e04","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTE1ODA3MTQyMDAxXV0","id":"7825488622542424286","token":"1798515805064000"}');
-SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798515795156513, true);
+	('given', '{"key":"17f86b61-d81e-8412-9352-1e98ef7b6017","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTY1MjIzODI1MDAxXV0","id":"7825488622542424286","token":"1798565223483000"}');
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798565221458139, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_later_id_seq', 1, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_sequence_seq', 8, true);
 ALTER TABLE ONLY holdfast.holdfast_audit
@@ -1136,6 +1160,8 @@ ALTER TABLE ONLY holdfast.holdfast_replica_member
     ADD CONSTRAINT holdfast_replica_member_pkey PRIMARY KEY (replica);
 ALTER TABLE ONLY holdfast.holdfast_replica_record
     ADD CONSTRAINT holdfast_replica_record_pkey PRIMARY KEY (collection, record_key);
+ALTER TABLE ONLY holdfast.holdfast_replica_sum
+    ADD CONSTRAINT holdfast_replica_sum_pkey PRIMARY KEY (bucket);
 ALTER TABLE ONLY holdfast.holdfast_saga_call
     ADD CONSTRAINT holdfast_saga_call_pkey PRIMARY KEY (incarnation, "position");
 ALTER TABLE ONLY holdfast.holdfast_saga
@@ -1214,13 +1240,15 @@ CREATE INDEX holdfast_saga_urgency ON holdfast.holdfast_saga USING btree (name, 
 CREATE INDEX holdfast_two_phase_expiry ON holdfast.holdfast_two_phase USING btree (((begun_at_ms + retention_ms))) WHERE ((decision = 'abort'::text) AND (finished_at_ms IS NOT NULL));
 CREATE INDEX holdfast_two_phase_finished ON holdfast.holdfast_two_phase USING btree (log, decision, begun_at_ms, id) WHERE (finished_at_ms IS NOT NULL);
 CREATE INDEX holdfast_two_phase_open ON holdfast.holdfast_two_phase USING btree (log, begun_at_ms, id) WHERE (finished_at_ms IS NULL);
-UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7724566489193106683/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
+CREATE TRIGGER holdfast_count AFTER INSERT OR DELETE OR UPDATE ON holdfast.holdfast_replica_record FOR EACH ROW EXECUTE FUNCTION holdfast.holdfast_replica_count();
+CREATE TRIGGER holdfast_count_all AFTER TRUNCATE ON holdfast.holdfast_replica_record FOR EACH STATEMENT EXECUTE FUNCTION holdfast.holdfast_replica_count();
+UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7724778802453106153/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
 COMMIT;
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer decided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(15b531c1160f71c4,bank,1798515804795,6d5d4757b64a7ccda8079336)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:15b531c1160f71c4:6d5d4757b64a7ccda8079336:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(4a1b73f39667ffd7,bank,1798565223447,3a444c9cb9927bcea172ba12)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:4a1b73f39667ffd7:3a444c9cb9927bcea172ba12:bank';
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer undecided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(15b531c1160f71c4,bank,1798515804872,847c4356ab3c3cfe59d74c9a)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:15b531c1160f71c4:847c4356ab3c3cfe59d74c9a:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(4a1b73f39667ffd7,bank,1798565223450,c25847f3973606179d7d33c6)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:4a1b73f39667ffd7:c25847f3973606179d7d33c6:bank';

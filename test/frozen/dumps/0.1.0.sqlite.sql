@@ -12,53 +12,53 @@ CREATE TABLE IF NOT EXISTS "holdfast_lease" (
   heartbeat text,
   primary key (scope, name)
 ) without rowid;
-INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798515812386,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798515812386,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798515810862,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798515812386,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798515810862,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/checkout','drain',1,1798515812386,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/child','drain',1,1798515812386,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/index','drain',1,1798515812386,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/report','drain',1,1798515812386,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798515812386,600000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:15400:24:cf648fe0-38fd',2,1798515822699,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:15400:24:cf648fe0-38fd',2,1798515822699,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:15400:24:cf648fe0-38fd',2,1798515822699,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:15400:24:cf648fe0-38fd',2,1798515822699,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:15400:24:cf648fe0-38fd',2,1798515822699,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:15400:24:cf648fe0-38fd',2,1798515822699,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:15400:24:cf648fe0-38fd',2,1798515822699,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:15400:24:cf648fe0-38fd',2,1798515822699,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:15400:24:cf648fe0-38fd','host:15400:24:cf648fe0-38fd',1,1798515822672,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:15400:25:cf648fe0-38fd',2,1798515822755,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:15400:25:cf648fe0-38fd',2,1798515822755,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:15400:25:cf648fe0-38fd',2,1798515822755,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:15400:25:cf648fe0-38fd',2,1798515822755,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:15400:25:cf648fe0-38fd',2,1798515822755,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:15400:25:cf648fe0-38fd',2,1798515822755,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:15400:25:cf648fe0-38fd',2,1798515822755,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:15400:25:cf648fe0-38fd',2,1798515822755,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:15400:25:cf648fe0-38fd','host:15400:25:cf648fe0-38fd',1,1798515822686,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:15400:15:cf648fe0-38fd',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:15400:15:cf648fe0-38fd',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:15400:15:cf648fe0-38fd',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:15400:15:cf648fe0-38fd',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:15400:15:cf648fe0-38fd',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:15400:15:cf648fe0-38fd',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:15400:15:cf648fe0-38fd',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:15400:15:cf648fe0-38fd',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:15400:26:cf648fe0-38fd',2,1798515822779,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:15400:26:cf648fe0-38fd',2,1798515822779,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:15400:26:cf648fe0-38fd',2,1798515822779,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:15400:26:cf648fe0-38fd',2,1798515822779,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:15400:26:cf648fe0-38fd',2,1798515822779,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:15400:26:cf648fe0-38fd',2,1798515822779,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:15400:26:cf648fe0-38fd',2,1798515822779,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:15400:26:cf648fe0-38fd',2,1798515822779,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:15400:26:cf648fe0-38fd','host:15400:26:cf648fe0-38fd',1,1798515822687,10000,NULL);
-INSERT INTO holdfast_lease VALUES('outbox/default/members','host:15400:23:cf648fe0-38fd','host:15400:23:cf648fe0-38fd',1,1798515822660,10000,NULL);
-INSERT INTO holdfast_lease VALUES('saga-runners/members','host:15400:22:cf648fe0-38fd','host:15400:22:cf648fe0-38fd',1,1798515822666,10000,'dc088461-f0d4-45dc-ad79-0b2db61c3048');
+INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798565224724,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798565224724,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798565224496,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798565224724,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798565224496,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/checkout','drain',1,1798565224724,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/child','drain',1,1798565224724,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/index','drain',1,1798565224724,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/report','drain',1,1798565224724,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798565224724,600000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:23962:24:b046f619-3e41',2,1798565234780,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:23962:24:b046f619-3e41',2,1798565234780,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:23962:24:b046f619-3e41',2,1798565234780,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:23962:24:b046f619-3e41',2,1798565234780,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:23962:24:b046f619-3e41',2,1798565234780,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:23962:24:b046f619-3e41',2,1798565234780,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:23962:24:b046f619-3e41',2,1798565234780,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:23962:24:b046f619-3e41',2,1798565234780,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:23962:24:b046f619-3e41','host:23962:24:b046f619-3e41',1,1798565234779,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:23962:25:b046f619-3e41',2,1798565234790,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:23962:25:b046f619-3e41',2,1798565234790,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:23962:25:b046f619-3e41',2,1798565234790,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:23962:25:b046f619-3e41',2,1798565234790,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:23962:25:b046f619-3e41',2,1798565234790,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:23962:25:b046f619-3e41',2,1798565234790,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:23962:25:b046f619-3e41',2,1798565234790,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:23962:25:b046f619-3e41',2,1798565234790,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:23962:25:b046f619-3e41','host:23962:25:b046f619-3e41',1,1798565234780,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:23962:15:b046f619-3e41',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:23962:15:b046f619-3e41',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:23962:15:b046f619-3e41',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:23962:15:b046f619-3e41',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:23962:15:b046f619-3e41',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:23962:15:b046f619-3e41',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:23962:15:b046f619-3e41',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:23962:15:b046f619-3e41',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:23962:26:b046f619-3e41',2,1798565234793,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:23962:26:b046f619-3e41',2,1798565234793,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:23962:26:b046f619-3e41',2,1798565234793,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:23962:26:b046f619-3e41',2,1798565234793,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:23962:26:b046f619-3e41',2,1798565234793,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:23962:26:b046f619-3e41',2,1798565234793,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:23962:26:b046f619-3e41',2,1798565234793,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:23962:26:b046f619-3e41',2,1798565234793,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:23962:26:b046f619-3e41','host:23962:26:b046f619-3e41',1,1798565234780,10000,NULL);
+INSERT INTO holdfast_lease VALUES('outbox/default/members','host:23962:23:b046f619-3e41','host:23962:23:b046f619-3e41',1,1798565234775,10000,NULL);
+INSERT INTO holdfast_lease VALUES('saga-runners/members','host:23962:22:b046f619-3e41','host:23962:22:b046f619-3e41',1,1798565234776,10000,'4bd84948-9515-4650-9a53-d822c0bd2bd0');
 CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   id text not null,
   beat integer not null,
@@ -66,9 +66,9 @@ CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   ttl_ms integer not null,
   primary key (id, beat)
 );
-INSERT INTO holdfast_heartbeat VALUES('9faf6f3c-1f20-473c-8fed-3c68c978d359',1,1798515820607,10000);
-INSERT INTO holdfast_heartbeat VALUES('2e05731c-dd49-4c7f-90bc-c8f6f5d3b25f',4,1798515821299,10000);
-INSERT INTO holdfast_heartbeat VALUES('dc088461-f0d4-45dc-ad79-0b2db61c3048',4,1798515822666,10000);
+INSERT INTO holdfast_heartbeat VALUES('762c86af-462c-4f01-b4ec-76046c5cebad',1,1798565234475,10000);
+INSERT INTO holdfast_heartbeat VALUES('deb174ab-3762-4bed-9dea-480eca59bcc9',4,1798565234573,10000);
+INSERT INTO holdfast_heartbeat VALUES('4bd84948-9515-4650-9a53-d822c0bd2bd0',4,1798565234776,10000);
 CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   scope text not null,
   id text not null,
@@ -79,21 +79,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   retention_ms integer not null default 604800000,
   primary key (scope, id, phase)
 ) without rowid;
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798515811908,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798515811856,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~gnenatw5z/cook:do','tickets',1,NULL,1798515812179,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~1r5palskle/cook:do','tickets',1,NULL,1798515812198,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798515810927,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~gnenatw5z','',0,NULL,1798515812188,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~gnenatw5z','cook/do',0,NULL,1798515812188,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1r5palskle','',0,NULL,1798515812198,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1r5palskle','cook/do',0,NULL,1798515812198,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798565224649,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798565224647,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~1zcdrhiieo/cook:do','tickets',1,NULL,1798565224697,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~v89q8f1v8/cook:do','tickets',1,NULL,1798565224699,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798565224505,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~1zcdrhiieo','',0,NULL,1798565224698,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~1zcdrhiieo','cook/do',0,NULL,1798565224698,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~v89q8f1v8','',0,NULL,1798565224699,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~v89q8f1v8','cook/do',0,NULL,1798565224699,315360000000);
 CREATE TABLE IF NOT EXISTS "holdfast_fence" (
   resource text primary key,
   token integer not null,
   holder text not null
 ) without rowid;
-INSERT INTO holdfast_fence VALUES('import',1798515812571000,'host:15400:21:cf648fe0-38fd/1');
+INSERT INTO holdfast_fence VALUES('import',1798565224751000,'host:23962:21:b046f619-3e41/1');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   sequence integer primary key autoincrement,
   name text not null,
@@ -107,8 +107,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798515813338,NULL,'c3be707f-ffaa-4346-ac49-69979c9c2b0a','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2bfe56bb4-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798515813300001]],"alive":[["berlin",1798515813300001,{"at":"01a2bfe56bb4-0000-berlin","value":"soup"}]]}}',NULL);
-INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798515813339,NULL,'930f899c-05df-43b6-b5da-4e606551e8de','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798565224852,NULL,'04d5df37-c47f-48ea-8818-7ae81c0bdfc6','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2c2d7618f-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798565224847001]],"alive":[["berlin",1798565224847001,{"at":"01a2c2d7618f-0000-berlin","value":"soup"}]]}}',NULL);
+INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798565224854,NULL,'54fecd37-f8ee-403d-91c8-ca20e6843ca3','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   id integer primary key autoincrement,
   name text not null,
@@ -121,7 +121,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798602211003,1798515811003,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798651624509,1798565224509,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_parked" (
   name text not null,
   partition_no integer not null,
@@ -163,7 +163,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_dead_letter" (
   cause text not null default '',
   error text
 );
-INSERT INTO holdfast_dead_letter VALUES('b380be76-b83c-4c4c-bd8f-705b931afae7','inbox/billing',7,1,0,NULL,0,1798515811926,1798515810970,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+INSERT INTO holdfast_dead_letter VALUES('d995ff56-4fd4-4206-8d19-5c40ab866596','inbox/billing',7,1,0,NULL,0,1798565224650,1798565224507,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_attempt" (
   scope text not null,
   id text not null,
@@ -178,30 +178,30 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_session" (
   owner text not null,
   primary key (scope, partition_no)
 );
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:15400:24:cf648fe0-38fd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:15400:24:cf648fe0-38fd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:15400:24:cf648fe0-38fd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:15400:24:cf648fe0-38fd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:15400:24:cf648fe0-38fd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:15400:24:cf648fe0-38fd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:15400:24:cf648fe0-38fd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:15400:24:cf648fe0-38fd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:15400:25:cf648fe0-38fd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:15400:25:cf648fe0-38fd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:15400:25:cf648fe0-38fd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:15400:25:cf648fe0-38fd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:15400:25:cf648fe0-38fd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:15400:25:cf648fe0-38fd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:15400:25:cf648fe0-38fd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:15400:25:cf648fe0-38fd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:15400:26:cf648fe0-38fd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:15400:26:cf648fe0-38fd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:15400:26:cf648fe0-38fd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:15400:26:cf648fe0-38fd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:15400:26:cf648fe0-38fd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:15400:26:cf648fe0-38fd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:15400:26:cf648fe0-38fd');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:15400:26:cf648fe0-38fd');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:23962:24:b046f619-3e41');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:23962:24:b046f619-3e41');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:23962:24:b046f619-3e41');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:23962:24:b046f619-3e41');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:23962:24:b046f619-3e41');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:23962:24:b046f619-3e41');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:23962:24:b046f619-3e41');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:23962:24:b046f619-3e41');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:23962:25:b046f619-3e41');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:23962:25:b046f619-3e41');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:23962:25:b046f619-3e41');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:23962:25:b046f619-3e41');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:23962:25:b046f619-3e41');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:23962:25:b046f619-3e41');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:23962:25:b046f619-3e41');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:23962:25:b046f619-3e41');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:23962:26:b046f619-3e41');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:23962:26:b046f619-3e41');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:23962:26:b046f619-3e41');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:23962:26:b046f619-3e41');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:23962:26:b046f619-3e41');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:23962:26:b046f619-3e41');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:23962:26:b046f619-3e41');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:23962:26:b046f619-3e41');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   scope text not null,
   topic text not null,
@@ -220,8 +220,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   request text,
   primary key (message_id, scope, topic)
 );
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798515811316001,2,1798515811314,1798587320172,'1798515811001','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798515811316002,1,1798515811314,1798515811894,'1798515811002','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798565224600001,2,1798565224596,1798646368887,'1798565224507','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798565224600002,1,1798565224596,1798565224648,'1798565224509','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_head" (
   id integer primary key,
   next_offset integer not null default 0,
@@ -243,10 +243,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_group" (
   partitions integer not null,
   unique (topic, group_name)
 );
-INSERT INTO holdfast_queue_group VALUES(2794971707673,'orders','billing',8);
-INSERT INTO holdfast_queue_group VALUES(62589227655553,'orders','mail',8);
-INSERT INTO holdfast_queue_group VALUES(69976292534081,'tickets','kitchen',8);
-INSERT INTO holdfast_queue_group VALUES(86358588782019,'replies','sagas',8);
+INSERT INTO holdfast_queue_group VALUES(2614497870762,'orders','mail',8);
+INSERT INTO holdfast_queue_group VALUES(31447334749626,'replies','sagas',8);
+INSERT INTO holdfast_queue_group VALUES(53564736161765,'tickets','kitchen',8);
+INSERT INTO holdfast_queue_group VALUES(101965523598015,'orders','billing',8);
 CREATE TABLE IF NOT EXISTS "holdfast_consumer" (
   topic text not null,
   name text not null,
@@ -273,12 +273,12 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_message" (
   headers text,
   primary key (topic, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_message VALUES(0,1798515810969,1798515811314,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(1,1798515810970,1798515811314,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(2,1798515811001,1798515811314,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(3,1798515811002,1798515811314,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(4,1798515812026,1798515812128,11,0,'tickets','asking~gnenatw5z/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~gnenatw5z","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
-INSERT INTO holdfast_queue_message VALUES(5,1798515812026,1798515812128,15,0,'tickets','cancelled~1r5palskle/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1r5palskle","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(0,1798565224506,1798565224596,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(1,1798565224507,1798565224596,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(2,1798565224507,1798565224596,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(3,1798565224509,1798565224596,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(4,1798565224668,1798565224695,11,0,'tickets','asking~1zcdrhiieo/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~1zcdrhiieo","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(5,1798565224668,1798565224695,15,0,'tickets','cancelled~v89q8f1v8/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~v89q8f1v8","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   group_id integer not null,
   log_offset integer not null,
@@ -286,10 +286,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   partition_no integer not null,
   primary key (group_id, partition_no, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_pending VALUES(62589227655553,2,1798515811314,1);
-INSERT INTO holdfast_queue_pending VALUES(62589227655553,3,1798515811314,1);
-INSERT INTO holdfast_queue_pending VALUES(62589227655553,0,1798515811314,5);
-INSERT INTO holdfast_queue_pending VALUES(62589227655553,1,1798515811314,7);
+INSERT INTO holdfast_queue_pending VALUES(2614497870762,2,1798565224596,1);
+INSERT INTO holdfast_queue_pending VALUES(2614497870762,3,1798565224596,1);
+INSERT INTO holdfast_queue_pending VALUES(2614497870762,0,1798565224596,5);
+INSERT INTO holdfast_queue_pending VALUES(2614497870762,1,1798565224596,7);
 CREATE TABLE IF NOT EXISTS "holdfast_two_phase_log" (
   name text primary key,
   id text not null,
@@ -328,7 +328,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_lock" (
   entries text not null,
   changed_ms integer not null
 ) without rowid;
-INSERT INTO holdfast_lock VALUES('import',1798515812571000,'[{"holder":"host:15400:21:cf648fe0-38fd/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798515812571);
+INSERT INTO holdfast_lock VALUES('import',1798565224751000,'[{"holder":"host:23962:21:b046f619-3e41/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798565224751);
 CREATE TABLE IF NOT EXISTS "holdfast_id_counter" (
   name text not null,
   instance integer not null,
@@ -396,21 +396,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga" (
     when flow_key is not null then '/queue'
     else '/runner' end) stored
 );
-INSERT INTO holdfast_saga VALUES(215203049588142,1798515811044,NULL,NULL,NULL,315360000000,0,0,'completed','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:15400:16:cf648fe0-38fd',NULL,1798515812120,'completed','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL);
-INSERT INTO holdfast_saga VALUES(8328521119467,1798515811061,NULL,NULL,NULL,315360000000,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798602211947,1,'host:15400:16:cf648fe0-38fd',NULL,NULL,'running',NULL,'sleep "wait"');
-INSERT INTO holdfast_saga VALUES(247211713047050,1798515811063,NULL,NULL,NULL,315360000000,0,0,'parent','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:15400:16:cf648fe0-38fd',NULL,NULL,'running',NULL,'saga "parent/child"');
-INSERT INTO holdfast_saga VALUES(242332008944802,1798515811063,NULL,NULL,NULL,315360000000,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:15400:16:cf648fe0-38fd',NULL,NULL,'running',NULL,'signal "approved"');
-INSERT INTO holdfast_saga VALUES(201017976538783,1798515811064,NULL,NULL,NULL,315360000000,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:15400:16:cf648fe0-38fd',NULL,NULL,'running',NULL,'signal "approved"');
-INSERT INTO holdfast_saga VALUES(46972018159127,1798515811064,NULL,NULL,NULL,315360000000,0,0,'asking','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:15400:16:cf648fe0-38fd',NULL,NULL,'running',NULL,'the reply to "cook"');
-INSERT INTO holdfast_saga VALUES(178176805815362,1798515811065,NULL,NULL,NULL,315360000000,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:15400:16:cf648fe0-38fd',NULL,NULL,'running',NULL,'the reply to "cook"');
-INSERT INTO holdfast_saga VALUES(19385713647501,1798515811120,NULL,NULL,NULL,315360000000,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798515812811,2,'host:15400:22:cf648fe0-38fd',1,NULL,'running',NULL,'retry of do "charge"');
-INSERT INTO holdfast_saga VALUES(152309187349911,1798515811120,NULL,NULL,NULL,315360000000,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798515812811,2,'host:15400:22:cf648fe0-38fd',1,NULL,'compensating',NULL,'retry of compensate "reserve"');
-INSERT INTO holdfast_saga VALUES(231553798354959,1798515811141,NULL,NULL,NULL,315360000000,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:15400:16:cf648fe0-38fd',NULL,NULL,'stuck',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}');
-INSERT INTO holdfast_saga VALUES(237075468723026,1798515811141,NULL,NULL,NULL,315360000000,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798602211141,0,NULL,NULL,NULL,'running',NULL,NULL);
-INSERT INTO holdfast_saga VALUES(224651928947820,1798515811142,NULL,NULL,NULL,2592000000,0,0,'fc8d222c-30c0-4846-8143-4b3686075467','index',NULL,NULL,'page','','page',NULL,NULL,'hBSe1SrjMv-5LVbU','"last"',NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798602211143,0,NULL,NULL,NULL,'running',NULL,NULL);
-INSERT INTO holdfast_saga VALUES(72878635819626,1798515812026,NULL,247211713047050,NULL,315360000000,0,0,'parent/child','child',NULL,'parent',NULL,NULL,NULL,NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798602212085,1,'host:15400:16:cf648fe0-38fd',NULL,NULL,'running',NULL,'sleep "wait"');
-INSERT INTO holdfast_saga VALUES(31568142436490,1798515813106,NULL,NULL,NULL,315360000000,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798515813106,1,'host:15400:22:cf648fe0-38fd',1,NULL,'running',NULL,NULL);
-INSERT INTO holdfast_saga VALUES(70829411370438,1798515813314,NULL,NULL,NULL,315360000000,0,0,'new','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798515813314,1,'host:15400:22:cf648fe0-38fd',1,NULL,'running',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(234986985519348,1798565224516,NULL,NULL,NULL,315360000000,0,0,'completed','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:23962:16:b046f619-3e41',NULL,1798565224679,'completed','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL);
+INSERT INTO holdfast_saga VALUES(173033627111587,1798565224517,NULL,NULL,NULL,315360000000,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798651624656,1,'host:23962:16:b046f619-3e41',NULL,NULL,'running',NULL,'sleep "wait"');
+INSERT INTO holdfast_saga VALUES(35656983674332,1798565224518,NULL,NULL,NULL,315360000000,0,0,'parent','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:23962:16:b046f619-3e41',NULL,NULL,'running',NULL,'saga "parent/child"');
+INSERT INTO holdfast_saga VALUES(13097705360045,1798565224531,NULL,NULL,NULL,315360000000,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:23962:16:b046f619-3e41',NULL,NULL,'running',NULL,'signal "approved"');
+INSERT INTO holdfast_saga VALUES(157861230054797,1798565224532,NULL,NULL,NULL,315360000000,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:23962:16:b046f619-3e41',NULL,NULL,'running',NULL,'signal "approved"');
+INSERT INTO holdfast_saga VALUES(201269133572784,1798565224533,NULL,NULL,NULL,315360000000,0,0,'asking','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:23962:16:b046f619-3e41',NULL,NULL,'running',NULL,'the reply to "cook"');
+INSERT INTO holdfast_saga VALUES(88102497744692,1798565224534,NULL,NULL,NULL,315360000000,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:23962:16:b046f619-3e41',NULL,NULL,'running',NULL,'the reply to "cook"');
+INSERT INTO holdfast_saga VALUES(27712234550096,1798565224538,NULL,NULL,NULL,315360000000,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798626713602,2,'host:23962:22:b046f619-3e41',NULL,NULL,'running',NULL,'retry of do "charge"');
+INSERT INTO holdfast_saga VALUES(23147489422028,1798565224538,NULL,NULL,NULL,315360000000,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798618744374,2,'host:23962:22:b046f619-3e41',NULL,NULL,'compensating',NULL,'retry of compensate "reserve"');
+INSERT INTO holdfast_saga VALUES(167229127474065,1798565224539,NULL,NULL,NULL,315360000000,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:23962:16:b046f619-3e41',NULL,NULL,'stuck',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}');
+INSERT INTO holdfast_saga VALUES(143397203913756,1798565224539,NULL,NULL,NULL,315360000000,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798651624539,0,NULL,NULL,NULL,'running',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(126993342508771,1798565224540,NULL,NULL,NULL,2592000000,0,0,'e7601685-554f-4061-a568-60d13fb3a505','index',NULL,NULL,'page','','page',NULL,NULL,'hBSe1SrjMv-5LVbU','"last"',NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798651624541,0,NULL,NULL,NULL,'running',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(255495096498784,1798565224668,NULL,35656983674332,NULL,315360000000,0,0,'parent/child','child',NULL,'parent',NULL,NULL,NULL,NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798651624676,1,'host:23962:16:b046f619-3e41',NULL,NULL,'running',NULL,'sleep "wait"');
+INSERT INTO holdfast_saga VALUES(224958627484569,1798565224828,NULL,NULL,NULL,315360000000,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798565224828,1,'host:23962:22:b046f619-3e41',1,NULL,'running',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(146671040345870,1798565224849,NULL,NULL,NULL,315360000000,0,0,'new','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798565224849,1,'host:23962:22:b046f619-3e41',1,NULL,'running',NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_call" (
   incarnation integer not null,
   began_at_ms integer not null,
@@ -435,36 +435,36 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_call" (
   finished_at_ms integer,
   primary key (incarnation, position)
 ) without rowid;
-INSERT INTO holdfast_saga_call VALUES(8328521119467,1798515811546,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798515811598,NULL);
-INSERT INTO holdfast_saga_call VALUES(8328521119467,1798515811695,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798515811940,NULL);
-INSERT INTO holdfast_saga_call VALUES(8328521119467,1798515811947,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798602211947,1798515811947,NULL);
-INSERT INTO holdfast_saga_call VALUES(19385713647501,1798515811546,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798515811630,NULL);
-INSERT INTO holdfast_saga_call VALUES(19385713647501,1798515811695,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798515811930}',1798578678898,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(31568142436490,1798515813107,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798515813241,NULL);
-INSERT INTO holdfast_saga_call VALUES(31568142436490,1798515813242,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(46972018159127,1798515811546,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798515811629,NULL);
-INSERT INTO holdfast_saga_call VALUES(46972018159127,1798515811695,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798515811940,NULL);
-INSERT INTO holdfast_saga_call VALUES(46972018159127,1798515811948,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(72878635819626,1798515812085,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798602212085,1798515812085,NULL);
-INSERT INTO holdfast_saga_call VALUES(152309187349911,1798515811947,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798515811947,NULL);
-INSERT INTO holdfast_saga_call VALUES(152309187349911,1798515811546,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798515812085}',1798581937140,1798515811631,NULL);
-INSERT INTO holdfast_saga_call VALUES(152309187349911,1798515811695,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798515811940,NULL);
-INSERT INTO holdfast_saga_call VALUES(178176805815362,1798515811546,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798515811630,NULL);
-INSERT INTO holdfast_saga_call VALUES(178176805815362,1798515811695,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798515811940,NULL);
-INSERT INTO holdfast_saga_call VALUES(178176805815362,1798515811948,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(201017976538783,1798515811546,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798515811628,NULL);
-INSERT INTO holdfast_saga_call VALUES(201017976538783,1798515811695,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798515811940,NULL);
-INSERT INTO holdfast_saga_call VALUES(215203049588142,1798515811546,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798515811584,NULL);
-INSERT INTO holdfast_saga_call VALUES(215203049588142,1798515811695,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798515811940,NULL);
-INSERT INTO holdfast_saga_call VALUES(215203049588142,1798515811948,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,1798515812054,NULL);
-INSERT INTO holdfast_saga_call VALUES(231553798354959,1798515811948,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798515811948,NULL);
-INSERT INTO holdfast_saga_call VALUES(231553798354959,1798515811546,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798515811694,NULL);
-INSERT INTO holdfast_saga_call VALUES(231553798354959,1798515811695,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798515811940,NULL);
-INSERT INTO holdfast_saga_call VALUES(242332008944802,1798515811546,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798515811627,NULL);
-INSERT INTO holdfast_saga_call VALUES(242332008944802,1798515811695,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798515811940,NULL);
-INSERT INTO holdfast_saga_call VALUES(247211713047050,1798515811546,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798515811599,NULL);
-INSERT INTO holdfast_saga_call VALUES(247211713047050,1798515811695,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798515811940,NULL);
-INSERT INTO holdfast_saga_call VALUES(247211713047050,1798515811948,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(13097705360045,1798565224622,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798565224627,NULL);
+INSERT INTO holdfast_saga_call VALUES(13097705360045,1798565224637,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798565224655,NULL);
+INSERT INTO holdfast_saga_call VALUES(23147489422028,1798565224657,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798565224657,NULL);
+INSERT INTO holdfast_saga_call VALUES(23147489422028,1798565224622,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798565224675}',1798618744374,1798565224634,NULL);
+INSERT INTO holdfast_saga_call VALUES(23147489422028,1798565224637,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798565224655,NULL);
+INSERT INTO holdfast_saga_call VALUES(27712234550096,1798565224622,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798565224633,NULL);
+INSERT INTO holdfast_saga_call VALUES(27712234550096,1798565224637,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798565224654}',1798626713602,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(35656983674332,1798565224622,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798565224626,NULL);
+INSERT INTO holdfast_saga_call VALUES(35656983674332,1798565224637,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798565224655,NULL);
+INSERT INTO holdfast_saga_call VALUES(35656983674332,1798565224660,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(88102497744692,1798565224622,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798565224630,NULL);
+INSERT INTO holdfast_saga_call VALUES(88102497744692,1798565224637,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798565224655,NULL);
+INSERT INTO holdfast_saga_call VALUES(88102497744692,1798565224660,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(157861230054797,1798565224622,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798565224628,NULL);
+INSERT INTO holdfast_saga_call VALUES(157861230054797,1798565224637,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798565224655,NULL);
+INSERT INTO holdfast_saga_call VALUES(167229127474065,1798565224660,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798565224660,NULL);
+INSERT INTO holdfast_saga_call VALUES(167229127474065,1798565224622,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798565224635,NULL);
+INSERT INTO holdfast_saga_call VALUES(167229127474065,1798565224637,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798565224655,NULL);
+INSERT INTO holdfast_saga_call VALUES(173033627111587,1798565224622,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798565224625,NULL);
+INSERT INTO holdfast_saga_call VALUES(173033627111587,1798565224637,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798565224655,NULL);
+INSERT INTO holdfast_saga_call VALUES(173033627111587,1798565224656,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798651624656,1798565224656,NULL);
+INSERT INTO holdfast_saga_call VALUES(201269133572784,1798565224622,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798565224629,NULL);
+INSERT INTO holdfast_saga_call VALUES(201269133572784,1798565224637,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798565224655,NULL);
+INSERT INTO holdfast_saga_call VALUES(201269133572784,1798565224660,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(224958627484569,1798565224829,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798565224835,NULL);
+INSERT INTO holdfast_saga_call VALUES(224958627484569,1798565224836,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(234986985519348,1798565224622,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798565224623,NULL);
+INSERT INTO holdfast_saga_call VALUES(234986985519348,1798565224637,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798565224655,NULL);
+INSERT INTO holdfast_saga_call VALUES(234986985519348,1798565224660,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,1798565224671,NULL);
+INSERT INTO holdfast_saga_call VALUES(255495096498784,1798565224676,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798651624676,1798565224676,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_signal" (
   number integer primary key,
   saga_id text not null,
@@ -477,8 +477,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_signal" (
   refusal text,
   unique (incarnation, name, id)
 );
-INSERT INTO holdfast_saga_signal VALUES(1,'signalled',201017976538783,'checkout','approved','f5397d8e-552a-47fd-9f4c-adef19a658a1','null',1798515813315,NULL);
-INSERT INTO holdfast_saga_signal VALUES(2,'cancelled',178176805815362,'checkout','/cancel','5dddcced-b464-455c-a10a-7ff69d0ccb0b',NULL,1798515813338,NULL);
+INSERT INTO holdfast_saga_signal VALUES(1,'signalled',157861230054797,'checkout','approved','880d1c19-3ce7-46cd-ada8-39de384b4094','null',1798565224851,NULL);
+INSERT INTO holdfast_saga_signal VALUES(2,'cancelled',88102497744692,'checkout','/cancel','715d962f-5938-4894-8bf9-39d16419ce43',NULL,1798565224852,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_schedule" (
   name text primary key,
   last_tick_ms integer not null,
@@ -489,7 +489,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_schedule" (
   run_id text,
   requested_at_ms integer
 ) without rowid;
-INSERT INTO holdfast_saga_schedule VALUES('report',1798515811287,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:15400:22:cf648fe0-38fd","isFunction":true}]',NULL,NULL);
+INSERT INTO holdfast_saga_schedule VALUES('report',1798565224579,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:23962:22:b046f619-3e41","isFunction":true}]',NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_runner" (
   name text not null,
   owner text not null,
@@ -499,10 +499,10 @@ INSERT INTO holdfast_saga_runner VALUES('checkout','');
 INSERT INTO holdfast_saga_runner VALUES('child','');
 INSERT INTO holdfast_saga_runner VALUES('index','');
 INSERT INTO holdfast_saga_runner VALUES('report','');
-INSERT INTO holdfast_saga_runner VALUES('checkout','host:15400:22:cf648fe0-38fd');
-INSERT INTO holdfast_saga_runner VALUES('child','host:15400:22:cf648fe0-38fd');
-INSERT INTO holdfast_saga_runner VALUES('index','host:15400:22:cf648fe0-38fd');
-INSERT INTO holdfast_saga_runner VALUES('report','host:15400:22:cf648fe0-38fd');
+INSERT INTO holdfast_saga_runner VALUES('checkout','host:23962:22:b046f619-3e41');
+INSERT INTO holdfast_saga_runner VALUES('child','host:23962:22:b046f619-3e41');
+INSERT INTO holdfast_saga_runner VALUES('index','host:23962:22:b046f619-3e41');
+INSERT INTO holdfast_saga_runner VALUES('report','host:23962:22:b046f619-3e41');
 CREATE TABLE IF NOT EXISTS "holdfast_saga_rate_window" (
   flow_key text primary key,
   window_at_ms integer not null,
@@ -532,7 +532,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_record" (
   retention_ms integer not null default 0,
   primary key (collection, record_key)
 );
-INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin",1798515813300001]]','[["berlin",1798515813300001,{"at":"01a2bfe56bb4-0000-berlin","value":"soup"}]]',0,20686664205384,276971832103946,1798515813301,0);
+INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin",1798565224847001]]','[["berlin",1798565224847001,{"at":"01a2c2d7618f-0000-berlin","value":"soup"}]]',0,20686664205384,261683492793629,1798565224848,0);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_member" (
   replica text primary key,
   is_self integer not null default 0,
@@ -542,9 +542,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_member" (
   count_floor integer not null default 0,
   heard_at_ms integer,
   pulled_at_ms integer,
-  has_ours_at_ms integer
+  has_ours_at_ms integer,
+  has_all_at_ms integer
 ) without rowid;
-INSERT INTO holdfast_replica_member VALUES('berlin',1,'{"set":"default","members":["berlin","paris"]}',NULL,NULL,0,NULL,NULL,NULL);
+INSERT INTO holdfast_replica_member VALUES('berlin',1,'{"set":"default","members":["berlin","paris"]}',NULL,NULL,0,NULL,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_conflict" (
   id text primary key,
   collection text not null,
@@ -561,6 +562,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_ack" (
   at_ms integer not null,
   primary key (change_id, replica)
 ) without rowid;
+CREATE TABLE IF NOT EXISTS "holdfast_replica_epoch" (id text primary key, changes integer not null);
+CREATE TABLE IF NOT EXISTS "holdfast_replica_sum" (bucket integer primary key, records integer not null, digests integer not null) without rowid;
+CREATE TABLE IF NOT EXISTS "holdfast_replica_change" (leaf integer not null, records integer not null, digest integer not null);
+INSERT INTO holdfast_replica_change VALUES(301,1,1099237010717);
 CREATE TABLE IF NOT EXISTS "holdfast_audit" (
   id text primary key,
   at_ms integer not null,
@@ -581,7 +586,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_history" (
   failed integer not null,
   longest_wait integer not null
 );
-INSERT INTO holdfast_history VALUES(223,29975263,0,0,0);
+INSERT INTO holdfast_history VALUES(1047,29976087,0,0,0);
 CREATE TABLE IF NOT EXISTS "holdfast_placement" (subject text primary key, value text not null) without rowid;
 CREATE TABLE effect (what text, detail text);
 INSERT INTO effect VALUES('request','');
@@ -597,10 +602,10 @@ INSERT INTO effect VALUES('compensating reserve','');
 INSERT INTO effect VALUES('stuck reserve','');
 INSERT INTO effect VALUES('billing handled','');
 INSERT INTO effect VALUES('completed ship','');
-INSERT INTO effect VALUES('asking cook','["replies","asking~gnenatw5z","cook"]');
-INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~1r5palskle","cook"]');
+INSERT INTO effect VALUES('asking cook','["replies","asking~1zcdrhiieo","cook"]');
+INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~v89q8f1v8","cook"]');
 INSERT INTO effect VALUES('crashed reserve','');
-INSERT INTO effect VALUES('given','{"key":"0f862949-68b0-8923-9d0c-23bc0424c374","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTE1ODEzMzAwMDAxXV0","id":"7825488622542424286","token":"1798515812571000"}');
+INSERT INTO effect VALUES('given','{"key":"ea4b077b-ac3a-8878-9bd4-c13caae09f64","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTY1MjI0ODQ3MDAxXV0","id":"7825488622542424286","token":"1798565224751000"}');
 DELETE FROM sqlite_sequence;
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox',8);
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox_later',1);
@@ -669,5 +674,11 @@ CREATE INDEX "holdfast_replica_conflict_of" on "holdfast_replica_conflict" (coll
 CREATE INDEX "holdfast_replica_conflict_key" on "holdfast_replica_conflict" (record_key, at_ms, id);
 CREATE INDEX "holdfast_replica_conflict_expiry" on "holdfast_replica_conflict" ((at_ms + retention_ms));
 CREATE INDEX "holdfast_replica_ack_at" on "holdfast_replica_ack" (at_ms);
+CREATE TRIGGER "holdfast_replica_count_insert" after insert on "holdfast_replica_record"
+  begin insert into "holdfast_replica_change" values (new.key_hash >> 36, 1, (new.digest & 1099511627775)); end;
+CREATE TRIGGER "holdfast_replica_count_update" after update on "holdfast_replica_record"
+  begin insert into "holdfast_replica_change" values (old.key_hash >> 36, -1, -(old.digest & 1099511627775)); insert into "holdfast_replica_change" values (new.key_hash >> 36, 1, (new.digest & 1099511627775)); end;
+CREATE TRIGGER "holdfast_replica_count_delete" after delete on "holdfast_replica_record"
+  begin insert into "holdfast_replica_change" values (old.key_hash >> 36, -1, -(old.digest & 1099511627775)); end;
 CREATE INDEX "holdfast_audit_state" on "holdfast_audit" (state, at_ms, id);
 COMMIT;

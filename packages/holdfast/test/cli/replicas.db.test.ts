@@ -31,12 +31,12 @@ describe.each(inThisRun(stores))('replicas on $name', ({ name, open }) => {
     await running.stop() // also waits for the automatic first pull, which would update the timestamps
 
     expect((await run('status')).out).toMatch(
-      /^berlin: reads are at most .* old\n1 records, 0 tombstones, 1 conflicts.*\npeer +last contact +caught up with peer +peer caught up\nparis +.* ago +.* ago +never\n$/,
+      /^berlin: reads are at most .* old\n1 records, 0 tombstones, 1 conflicts.*\npeer +last contact +caught up with peer +peer caught up\nparis +.* ago +.* ago +.* ago\n$/,
     )
     expect((await run('status', '--json')).json()).toMatchObject({
       replica: 'berlin',
       staleMs: expect.any(Number),
-      peers: [{ replica: 'paris', hasOursAgoMs: null }],
+      peers: [{ replica: 'paris', hasOursAgoMs: expect.any(Number) }],
     })
     expect((await run('status', '--max-stale-ms', '600000')).code).toBe(0)
     expect((await run('status', '--max-stale-ms', 'some')).code).toBe(64)

@@ -28,19 +28,18 @@ export async function readStoredSums(
   buckets: readonly string[],
 ): Promise<{ records: number; sum: number }[]> {
   const numbers = buckets.map((bucket) => Number.parseInt(`1${bucket}`, 16))
+  const select = sql`select bucket, records, digests from ${store.table('replica_sum')}
+    where ${store.dialect.isOneOf(sql`bucket`, 'bigint', [TOTAL, ...numbers])}`
+  let mustFold = (await store.read(sql`select 1 from ${store.table('replica_change')} limit 1`)).length > 0
   for (;;) {
-    const [state] = await store.read<{ has_changes: unknown; has_total: unknown }>(
-      sql`select (select 1 from ${store.table('replica_change')} limit 1) as has_changes, ${hasTotal(store)} as has_total`,
+    while (mustFold) mustFold = await fold(store)
+    const rows = await store.read<Record<'bucket' | 'records' | 'digests', unknown>>(select)
+    const found = new Map(
+      rows.map((row) => [Number(row.bucket), { records: Number(row.records), sum: Number(row.digests) }]),
     )
-    if ((state?.has_changes === null && state.has_total !== null) || !(await fold(store))) break
+    if (found.has(TOTAL)) return numbers.map((number) => found.get(number) ?? { records: 0, sum: 0 })
+    mustFold = true
   }
-  const rows = await store.read<Record<'bucket' | 'records' | 'digests', unknown>>(
-    sql`select bucket, records, digests from ${store.table('replica_sum')} where ${store.dialect.isOneOf(sql`bucket`, 'bigint', numbers)}`,
-  )
-  const found = new Map(rows.map((row) => [Number(row.bucket), row]))
-  return numbers
-    .map((number) => found.get(number))
-    .map((row) => ({ records: Number(row?.records ?? 0), sum: Number(row?.digests ?? 0) }))
 }
 
 /** Keeps `replica_change` small in a store that nobody asks for its sums. */

@@ -850,7 +850,8 @@ create table "holdfast_replica_member" (
   count_floor bigint not null default 0,
   heard_at_ms bigint,
   pulled_at_ms bigint,
-  has_ours_at_ms bigint
+  has_ours_at_ms bigint,
+  has_all_at_ms bigint
 );
 create unique index "holdfast_replica_member_self" on "holdfast_replica_member" (is_self) where is_self = 1;
 create table "holdfast_replica_conflict" (
@@ -874,6 +875,18 @@ create table "holdfast_replica_ack" (
   primary key (change_id, replica)
 );
 create index "holdfast_replica_ack_at" on "holdfast_replica_ack" (at_ms);
+create table "holdfast_replica_sum" (bucket integer primary key, records bigint not null, digests bigint not null) with (fillfactor = 50);
+create table "holdfast_replica_change" (leaf integer not null, records integer not null, digest bigint not null);
+alter table "holdfast_replica_change" replica identity full;
+create function "holdfast_replica_count" () returns trigger language plpgsql as $holdfast$
+begin
+  if tg_op = 'TRUNCATE' then delete from "holdfast_replica_sum"; end if;
+  if tg_op in ('UPDATE', 'DELETE') then insert into "holdfast_replica_change" values (old.key_hash >> 36, -1, -(old.digest & 1099511627775)); end if;
+  if tg_op in ('UPDATE', 'INSERT') then insert into "holdfast_replica_change" values (new.key_hash >> 36, 1, (new.digest & 1099511627775)); end if;
+  return null;
+end $holdfast$;
+create trigger holdfast_count after insert or update or delete on "holdfast_replica_record" for each row execute function "holdfast_replica_count"();
+create trigger holdfast_count_all after truncate on "holdfast_replica_record" execute function "holdfast_replica_count"();
 create table "holdfast_audit" (
   id text primary key,
   at_ms bigint not null,

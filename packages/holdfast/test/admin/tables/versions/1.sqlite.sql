@@ -504,7 +504,8 @@ create table if not exists "holdfast_replica_member" (
   count_floor integer not null default 0,
   heard_at_ms integer,
   pulled_at_ms integer,
-  has_ours_at_ms integer
+  has_ours_at_ms integer,
+  has_all_at_ms integer
 ) without rowid;
 --> statement-breakpoint
 create unique index if not exists "holdfast_replica_member_self" on "holdfast_replica_member" (is_self) where is_self = 1;
@@ -536,6 +537,21 @@ create table if not exists "holdfast_replica_ack" (
 ) without rowid;
 --> statement-breakpoint
 create index if not exists "holdfast_replica_ack_at" on "holdfast_replica_ack" (at_ms);
+--> statement-breakpoint
+create table if not exists "holdfast_replica_epoch" (id text primary key, changes integer not null);
+--> statement-breakpoint
+create table if not exists "holdfast_replica_sum" (bucket integer primary key, records integer not null, digests integer not null) without rowid;
+--> statement-breakpoint
+create table if not exists "holdfast_replica_change" (leaf integer not null, records integer not null, digest integer not null);
+--> statement-breakpoint
+create trigger if not exists "holdfast_replica_count_insert" after insert on "holdfast_replica_record"
+  begin insert into "holdfast_replica_change" values (new.key_hash >> 36, 1, (new.digest & 1099511627775)); end;
+--> statement-breakpoint
+create trigger if not exists "holdfast_replica_count_update" after update on "holdfast_replica_record"
+  begin insert into "holdfast_replica_change" values (old.key_hash >> 36, -1, -(old.digest & 1099511627775)); insert into "holdfast_replica_change" values (new.key_hash >> 36, 1, (new.digest & 1099511627775)); end;
+--> statement-breakpoint
+create trigger if not exists "holdfast_replica_count_delete" after delete on "holdfast_replica_record"
+  begin insert into "holdfast_replica_change" values (old.key_hash >> 36, -1, -(old.digest & 1099511627775)); end;
 --> statement-breakpoint
 create table if not exists "holdfast_audit" (
   id text primary key,
