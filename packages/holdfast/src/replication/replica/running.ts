@@ -166,14 +166,15 @@ export class RunningReplica implements Background {
     const { store, options } = this.#replica
     const intervalMs = Math.max(this.#given.pullIntervalMs, DELIVERY_INTERVAL_MIN_MS)
     const limitMs = intervalMs * SILENT_INTERVALS_MAX
-    const startedAtMs = life.clock.monotonic()
+    let delivered = ''
+    let deliveredAtMs = life.clock.monotonic()
     return every(
       life,
       { name: 'deliver writes to another member', intervalMs, isDelayed: true },
       async () => {
-        if (options.members.length === 1 || life.clock.monotonic() - startedAtMs < limitMs) return
-        const peers = (await readPeers(store)).filter(({ replica }) => options.members.includes(replica))
-        if (peers.some(({ hasOursAgoMs }) => hasOursAgoMs !== null && hasOursAgoMs <= limitMs)) return
+        const current = (await readPeers(store)).flatMap(({ hasOursAtMs }) => hasOursAtMs ?? []).join()
+        if (current !== delivered) [delivered, deliveredAtMs] = [current, life.clock.monotonic()]
+        if (options.members.length === 1 || life.clock.monotonic() - deliveredAtMs < limitMs) return
         throw new Error(
           `no member has received all writes of this replica for ${limitMs} ms; check the option peers of all members, and their logs`,
         )
@@ -274,7 +275,7 @@ async function runWithin(life: Life, part: Background): Promise<void> {
 const START_TIMEOUT_MS = 5_000
 /** After so many times `pullIntervalMs` without a complete exchange, a replica is not `working`. */
 const SILENT_INTERVALS_MAX = 3
-const DELIVERY_INTERVAL_MIN_MS = 500
+const DELIVERY_INTERVAL_MIN_MS = 1_000
 /** How often times from the future, and changes that no broker will send, are discarded. */
 const PRUNE_MS = 60_000
 
