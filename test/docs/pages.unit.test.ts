@@ -54,7 +54,8 @@ it('failpointNames lists each failpoint exactly once', () => {
 it.each(['reference/tables.md', 'how-to/retire-holdfast.md'])('%s names every table', (name) => {
   const text = page(name).replace(/drop (function|sequence) [^;]*;/g, '') // sql.db.test.ts checks these
   const named = new Set(text.match(/\bholdfast_[a-z_]*[a-z]\b/g))
-  expect([...named].filter((n) => !n.endsWith('_seq')).sort()).toEqual([...tables].sort())
+  const onlyOnSqlite = 'holdfast_replica_epoch'
+  expect([...named].filter((n) => !n.endsWith('_seq')).sort()).toEqual([...tables, onlyOnSqlite].sort())
 })
 
 it('race.md lists all fields and options of a race', () => {

@@ -9,7 +9,7 @@ import { checkStamps, type IncomingState, type MergeSettings, mergePage } from '
 import { decodeState } from './message.ts'
 import { PAGE_BYTES_MAX, PEER_MESSAGE_BYTES_MAX, type SentState } from './peer-link.ts'
 import { type KeyedRow, parseRow, rowBytes } from './record-rows.ts'
-import { type Bucket, boundsOf } from './sums/buckets.ts'
+import { type Bucket, commaList, listByBucket } from './sums/buckets.ts'
 
 /** The peer merges a page in one transaction. */
 const PAGE_RECORDS_MAX = 500
@@ -62,25 +62,40 @@ async function planPage(store: Store, { buckets, after = -1, maxBytes }: PageReq
   const keyHashes: number[] = []
   let bytes = 0
   let oversized = 0
-  for (const [answered, [bucket, digests]] of buckets.entries()) {
-    const [low, high] = boundsOf(bucket)
-    const rows = await store.read<{ key_hash: unknown; bytes: unknown }>(
-      replanned(sql`select key_hash, ${rowBytes(store)} + length(collection) + length(record_key) as bytes from ${store.table('replica_record')}
-        where key_hash between ${answered === 0 ? Math.max(low, after + 1) : low} and ${high}
-          and not (${store.dialect.isOneOf(sql`digest`, 'bigint', digests)})
-        order by key_hash limit ${PAGE_RECORDS_MAX - keyHashes.length - oversized}`),
-    )
-    for (const row of rows) {
-      if (Number(row.bytes) > RECORD_BYTES_MAX) oversized++
+  // One bucket can fill a page, and 256 may not. So each statement reads twice as many buckets as the previous one.
+  for (let first = 0; first < buckets.length; first = 2 * first + 1) {
+    const found = await readSizes(store, buckets.slice(first, 2 * first + 1), first === 0 ? after : -1)
+    for (const { place, keyHash, size } of found) {
+      if (size > RECORD_BYTES_MAX) oversized++
       else {
-        keyHashes.push(Number(row.key_hash))
-        bytes += Number(row.bytes)
+        keyHashes.push(keyHash)
+        bytes += size
       }
       if (bytes >= maxBytes || keyHashes.length + oversized === PAGE_RECORDS_MAX)
-        return { keyHashes, oversized, answered, after: Number(row.key_hash) }
+        return { keyHashes, oversized, answered: first + place, after: keyHash }
     }
   }
   return { keyHashes, oversized, answered: buckets.length }
+}
+
+/** Returns the first records of each bucket that the peer lacks, in the order of the buckets and the key hashes. */
+async function readSizes(store: Store, buckets: PageRequest['buckets'], after: number) {
+  const known = buckets.flatMap(([, digests]) => digests)
+  const lists = await listByBucket(
+    store,
+    buckets.map(([bucket]) => bucket),
+    (records) => sql`select ${commaList(store, sql`key_hash || ':' || size`)} from (
+      select key_hash, ${rowBytes(store)} + length(collection) + length(record_key) as size from ${records}
+        and not (${store.dialect.isOneOf(sql`digest`, 'bigint', known)})
+      order by key_hash limit ${PAGE_RECORDS_MAX}) as lacking`,
+    after,
+  )
+  return lists.flatMap((list, place) =>
+    list
+      .map((entry) => entry.split(':').map(Number) as [number, number])
+      .sort(([a], [b]) => a - b)
+      .map(([keyHash, size]) => ({ place, keyHash, size })),
+  )
 }
 
 /** Selects by hash, so that a page cannot end between two records whose keys have the same hash. */

@@ -24,7 +24,7 @@ export function topBuckets(): Bucket[] {
 }
 
 /** Returns the lowest and the highest key hash of a bucket. */
-export function boundsOf(bucket: Bucket): [low: number, high: number] {
+function boundsOf(bucket: Bucket): [low: number, high: number] {
   const filledWith = (digit: string) => Number.parseInt(bucket.padEnd(KEY_HASH_DIGITS, digit), 16)
   return [filledWith('0'), filledWith('f')]
 }
@@ -40,11 +40,8 @@ export interface BucketSum {
 export async function readSums(store: Store, buckets: readonly Bucket[]): Promise<BucketSum[]> {
   if (buckets.every(({ length }) => length <= STORED_DIGITS))
     return (await readStoredSums(store, buckets)).map((sum, i) => ({ bucket: buckets[i] as Bucket, ...sum }))
-  const found = await aggregate(
-    store,
-    buckets,
-    sql.raw(`count(*) || ',' || coalesce(sum(digest & ${SUM_MASK}), 0)`),
-  )
+  const sums = sql.raw(`count(*) || ',' || coalesce(sum(digest & ${SUM_MASK}), 0)`)
+  const found = await listByBucket(store, buckets, (records) => sql`select ${sums} from ${records}`)
   return buckets.map((bucket, i) => {
     const [records, sum] = found[i] as [string, string]
     return { bucket, records: Number(records), sum: Number(BigInt(sum) & SUM_MASK) }
@@ -64,24 +61,34 @@ export async function readDigests(
 ): Promise<number[][]> {
   const filter =
     among === undefined ? sql`` : sql` filter (where ${store.dialect.isOneOf(sql`digest`, 'bigint', among)})`
-  const list =
-    store.dialect.name === 'postgres' ? sql`string_agg(digest::text, ',')` : sql`group_concat(digest)`
-  return (await aggregate(store, buckets, sql`${list}${filter}`)).map((digests) => digests.map(Number))
+  const select = (records: Sql) => sql`select ${commaList(store, sql`digest`)}${filter} from ${records}`
+  return (await listByBucket(store, buckets, select)).map((digests) => digests.map(Number))
 }
 
-/** Computes a comma-separated list for each bucket. The subquery forces one range scan of the index each. */
-async function aggregate(store: Store, buckets: readonly Bucket[], list: Sql): Promise<string[][]> {
+export function commaList({ dialect }: Store, value: Sql): Sql {
+  return dialect.name === 'postgres' ? sql`string_agg((${value})::text, ',')` : sql`group_concat(${value})`
+}
+
+/**
+ * Computes a comma-separated list for each bucket, from its records whose key hash exceeds `after`. `select` receives
+ * the text after FROM. The subquery forces one range scan of the index each.
+ */
+export async function listByBucket(
+  store: Store,
+  buckets: readonly Bucket[],
+  select: (records: Sql) => Sql,
+  after = -1,
+): Promise<string[][]> {
   if (buckets.length === 0) return []
   const columns = [
     { name: 'place', type: 'integer' },
     { name: 'low', type: 'bigint' },
     { name: 'high', type: 'bigint' },
   ] as const
-  const bounds = buckets.map((bucket, place) => [place, ...boundsOf(bucket)])
+  const bounds = buckets.map(boundsOf).map(([low, high], place) => [place, Math.max(low, after + 1), high])
+  const records = sql`${store.table('replica_record')} where key_hash between bucket.low and bucket.high`
   const rows = await store.read<{ list: string | null }>(
-    replanned(sql`select (
-        select ${list} from ${store.table('replica_record')} where key_hash between bucket.low and bucket.high
-      ) as list
+    replanned(sql`select (${select(records)}) as list
       from ${store.dialect.rowsAs('bucket', columns, bounds)} order by bucket.place`),
   )
   return rows.map((row) => row.list?.split(',') ?? [])
