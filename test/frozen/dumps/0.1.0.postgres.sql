@@ -695,8 +695,10 @@ CREATE TABLE holdfast.holdfast_saga (
     parent_incarnation bigint,
     retry_id bigint,
     retention_ms bigint DEFAULT '2592000000'::bigint NOT NULL,
+    failure_retention_ms bigint,
     kept_ms bigint DEFAULT 0 NOT NULL,
     priority integer DEFAULT 0 NOT NULL,
+    place integer DEFAULT 0 NOT NULL,
     id text NOT NULL,
     name text NOT NULL,
     kind text,
@@ -814,7 +816,13 @@ CREATE TABLE holdfast.holdfast_saga_schedule (
     saga_name text DEFAULT ''::text NOT NULL,
     runners text DEFAULT '[]'::text NOT NULL,
     run_id text,
-    requested_at_ms bigint
+    requested_at_ms bigint,
+    next_at_ms bigint,
+    paused_by text,
+    is_declared smallint DEFAULT 1 NOT NULL,
+    saga_key text,
+    input text,
+    context text
 );
 CREATE TABLE holdfast.holdfast_saga_signal (
     number bigint DEFAULT ((date_part('epoch'::text, clock_timestamp()) * (1000000)::double precision))::bigint NOT NULL,
@@ -872,212 +880,211 @@ INSERT INTO holdfast.holdfast_consumer VALUES
 	('tickets', 'kitchen', 'kitchen', 0, NULL, NULL),
 	('replies', 'sagas', 'sagas', 0, NULL, NULL);
 INSERT INTO holdfast.holdfast_dead_letter VALUES
-	('1fe62a09-1fc0-455e-a109-88682f75235f', 'inbox/billing', 7, 1, 0, NULL, 0, 1798565223048, 1798565222226, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+	('9b347a3f-e3e7-4722-b591-3c51232ae6c2', 'inbox/billing', 7, 1, 0, NULL, 0, 1798567463993, 1798567457066, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 INSERT INTO holdfast.holdfast_fence VALUES
-	('import', 1798565223483000, 'host:23962:8:b046f619-3e41/1');
+	('import', 1798567466074000, 'host:7289:8:669008ec-469c/1');
 INSERT INTO holdfast.holdfast_heartbeat VALUES
-	('b732e989-c55c-4e74-a4c6-3fa558504dad', 1, 1798565231898, 10000),
-	('0a7c7e43-f2d1-4111-99c8-8e56dd7484fb', 4, 1798565232479, 10000),
-	('8afc4912-b8aa-4566-be38-9347a37587b7', 3, 1798565233538, 10000);
+	('e360acf6-db4a-48a2-8af0-d066d1353d5d', 6, 1798567473749, 10000),
+	('606da2b0-3f92-4a8b-87fb-6ab3b250fa75', 5, 1798567478796, 10000);
 INSERT INTO holdfast.holdfast_history VALUES
-	(1047, 29976087, 0, 0, 0);
+	(1084, 29976124, 0, 0, 0);
 INSERT INTO holdfast.holdfast_id_counter VALUES
 	('ids', 1, 4096);
 INSERT INTO holdfast.holdfast_idempotency_record VALUES
-	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798565222213, 315360000000),
-	('inbox/billing', 'handled', 'orders', 1, NULL, 1798565222995, 315360000000),
-	('inbox/kitchen', 'cancelled~1s2zdy9ngn/cook:do', 'tickets', 1, NULL, 1798565223008, 604800000),
-	('participant/messages', 'cancelled~1s2zdy9ngn', '', 0, NULL, 1798565223017, 315360000000),
-	('participant/messages', 'cancelled~1s2zdy9ngn', 'cook/do', 0, NULL, 1798565223017, 315360000000),
-	('inbox/billing', 'dead', 'orders', 1, NULL, 1798565223028, 315360000000),
-	('inbox/kitchen', 'asking~rkimyp0qc/cook:do', 'tickets', 1, NULL, 1798565223060, 604800000),
-	('participant/messages', 'asking~rkimyp0qc', '', 0, NULL, 1798565223066, 315360000000),
-	('participant/messages', 'asking~rkimyp0qc', 'cook/do', 0, NULL, 1798565223066, 315360000000);
+	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798567456921, 315360000000),
+	('inbox/kitchen', 'cancelled~1cm0pexgbj/cook:do', 'tickets', 1, NULL, 1798567463481, 604800000),
+	('participant/messages', 'cancelled~1cm0pexgbj', '', 0, NULL, 1798567463501, 315360000000),
+	('participant/messages', 'cancelled~1cm0pexgbj', 'cook/do', 0, NULL, 1798567463501, 315360000000),
+	('inbox/billing', 'handled', 'orders', 1, NULL, 1798567463507, 315360000000),
+	('inbox/kitchen', 'asking~er7jmqppq/cook:do', 'tickets', 1, NULL, 1798567463541, 604800000),
+	('participant/messages', 'asking~er7jmqppq', '', 0, NULL, 1798567463601, 315360000000),
+	('participant/messages', 'asking~er7jmqppq', 'cook/do', 0, NULL, 1798567463601, 315360000000),
+	('inbox/billing', 'dead', 'orders', 1, NULL, 1798567463936, 315360000000);
 INSERT INTO holdfast.holdfast_inbox_parked VALUES
-	('inbox/billing', 'orders', 1, 'key parked', 1798565222680001, 2, 1798565222403, 1798616435509, '1798565222228', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
-	('inbox/billing', 'orders', 1, 'key parked', 1798565222680002, 1, 1798565222403, 1798565223071, '1798565222229', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
+	('inbox/billing', 'orders', 1, 'key parked', 1798567460766001, 2, 1798567458010, 1798611499781, '1798567457080', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
+	('inbox/billing', 'orders', 1, 'key parked', 1798567460766002, 1, 1798567458010, 1798567464036, '1798567457109', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
 INSERT INTO holdfast.holdfast_inbox_session VALUES
-	('inbox/billing/orders', 0, 'host:23962:11:b046f619-3e41'),
-	('inbox/billing/orders', 1, 'host:23962:11:b046f619-3e41'),
-	('inbox/billing/orders', 3, 'host:23962:11:b046f619-3e41'),
-	('inbox/billing/orders', 4, 'host:23962:11:b046f619-3e41'),
-	('inbox/billing/orders', 5, 'host:23962:11:b046f619-3e41'),
-	('inbox/billing/orders', 6, 'host:23962:11:b046f619-3e41'),
-	('inbox/billing/orders', 2, 'host:23962:11:b046f619-3e41'),
-	('inbox/billing/orders', 7, 'host:23962:11:b046f619-3e41'),
-	('inbox/kitchen/tickets', 0, 'host:23962:12:b046f619-3e41'),
-	('inbox/kitchen/tickets', 2, 'host:23962:12:b046f619-3e41'),
-	('inbox/kitchen/tickets', 3, 'host:23962:12:b046f619-3e41'),
-	('inbox/kitchen/tickets', 4, 'host:23962:12:b046f619-3e41'),
-	('inbox/kitchen/tickets', 1, 'host:23962:12:b046f619-3e41'),
-	('inbox/kitchen/tickets', 5, 'host:23962:12:b046f619-3e41'),
-	('inbox/kitchen/tickets', 6, 'host:23962:12:b046f619-3e41'),
-	('inbox/kitchen/tickets', 7, 'host:23962:12:b046f619-3e41'),
-	('inbox/sagas/replies', 0, 'host:23962:13:b046f619-3e41'),
-	('inbox/sagas/replies', 1, 'host:23962:13:b046f619-3e41'),
-	('inbox/sagas/replies', 3, 'host:23962:13:b046f619-3e41'),
-	('inbox/sagas/replies', 2, 'host:23962:13:b046f619-3e41'),
-	('inbox/sagas/replies', 4, 'host:23962:13:b046f619-3e41'),
-	('inbox/sagas/replies', 5, 'host:23962:13:b046f619-3e41'),
-	('inbox/sagas/replies', 7, 'host:23962:13:b046f619-3e41'),
-	('inbox/sagas/replies', 6, 'host:23962:13:b046f619-3e41');
+	('inbox/billing/orders', 0, 'host:7289:11:669008ec-469c'),
+	('inbox/billing/orders', 6, 'host:7289:11:669008ec-469c'),
+	('inbox/billing/orders', 7, 'host:7289:11:669008ec-469c'),
+	('inbox/billing/orders', 3, 'host:7289:11:669008ec-469c'),
+	('inbox/billing/orders', 2, 'host:7289:11:669008ec-469c'),
+	('inbox/billing/orders', 4, 'host:7289:11:669008ec-469c'),
+	('inbox/billing/orders', 1, 'host:7289:11:669008ec-469c'),
+	('inbox/billing/orders', 5, 'host:7289:11:669008ec-469c'),
+	('inbox/sagas/replies', 0, 'host:7289:13:669008ec-469c'),
+	('inbox/sagas/replies', 1, 'host:7289:13:669008ec-469c'),
+	('inbox/sagas/replies', 2, 'host:7289:13:669008ec-469c'),
+	('inbox/sagas/replies', 3, 'host:7289:13:669008ec-469c'),
+	('inbox/sagas/replies', 6, 'host:7289:13:669008ec-469c'),
+	('inbox/sagas/replies', 4, 'host:7289:13:669008ec-469c'),
+	('inbox/sagas/replies', 5, 'host:7289:13:669008ec-469c'),
+	('inbox/sagas/replies', 7, 'host:7289:13:669008ec-469c'),
+	('inbox/kitchen/tickets', 0, 'host:7289:12:669008ec-469c'),
+	('inbox/kitchen/tickets', 3, 'host:7289:12:669008ec-469c'),
+	('inbox/kitchen/tickets', 1, 'host:7289:12:669008ec-469c'),
+	('inbox/kitchen/tickets', 4, 'host:7289:12:669008ec-469c'),
+	('inbox/kitchen/tickets', 2, 'host:7289:12:669008ec-469c'),
+	('inbox/kitchen/tickets', 5, 'host:7289:12:669008ec-469c'),
+	('inbox/kitchen/tickets', 7, 'host:7289:12:669008ec-469c'),
+	('inbox/kitchen/tickets', 6, 'host:7289:12:669008ec-469c');
 INSERT INTO holdfast.holdfast_lease VALUES
-	('drained', 'inbox/mail/orders', 'drain', 1, 1798565222171, 600000, NULL),
-	('drained', 'outbox/default', 'drain', 1, 1798565222171, 600000, NULL),
-	('inbox/mail/orders', '0', 'host:23962:2:b046f619-3e41', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '3', 'host:23962:2:b046f619-3e41', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '1', 'host:23962:2:b046f619-3e41', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '2', 'host:23962:2:b046f619-3e41', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '6', 'host:23962:2:b046f619-3e41', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '5', 'host:23962:2:b046f619-3e41', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '7', 'host:23962:2:b046f619-3e41', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '4', 'host:23962:2:b046f619-3e41', 1, 0, 10000, NULL),
-	('saga-runners/members', 'host:23962:9:b046f619-3e41', 'host:23962:9:b046f619-3e41', 1, 1798565233550, 10000, NULL),
-	('inbox/kitchen/tickets/members', 'host:23962:12:b046f619-3e41', 'host:23962:12:b046f619-3e41', 1, 1798565233566, 10000, NULL),
-	('inbox/billing/orders', '0', 'host:23962:11:b046f619-3e41', 2, 1798565233583, 10000, NULL),
-	('inbox/billing/orders', '1', 'host:23962:11:b046f619-3e41', 2, 1798565233583, 10000, NULL),
-	('inbox/billing/orders', '2', 'host:23962:11:b046f619-3e41', 2, 1798565233583, 10000, NULL),
-	('inbox/billing/orders', '3', 'host:23962:11:b046f619-3e41', 2, 1798565233583, 10000, NULL),
-	('inbox/billing/orders', '4', 'host:23962:11:b046f619-3e41', 2, 1798565233583, 10000, NULL),
-	('inbox/billing/orders', '5', 'host:23962:11:b046f619-3e41', 2, 1798565233583, 10000, NULL),
-	('inbox/billing/orders', '6', 'host:23962:11:b046f619-3e41', 2, 1798565233583, 10000, NULL),
-	('inbox/billing/orders', '7', 'host:23962:11:b046f619-3e41', 2, 1798565233583, 10000, NULL),
-	('inbox/sagas/replies', '0', 'host:23962:13:b046f619-3e41', 2, 1798565233614, 10000, NULL),
-	('inbox/sagas/replies', '1', 'host:23962:13:b046f619-3e41', 2, 1798565233614, 10000, NULL),
-	('inbox/sagas/replies', '2', 'host:23962:13:b046f619-3e41', 2, 1798565233614, 10000, NULL),
-	('inbox/sagas/replies', '3', 'host:23962:13:b046f619-3e41', 2, 1798565233614, 10000, NULL),
-	('inbox/sagas/replies', '4', 'host:23962:13:b046f619-3e41', 2, 1798565233614, 10000, NULL),
-	('inbox/sagas/replies', '5', 'host:23962:13:b046f619-3e41', 2, 1798565233614, 10000, NULL),
-	('inbox/sagas/replies', '6', 'host:23962:13:b046f619-3e41', 2, 1798565233614, 10000, NULL),
-	('inbox/sagas/replies', '7', 'host:23962:13:b046f619-3e41', 2, 1798565233614, 10000, NULL),
-	('inbox/sagas/replies/members', 'host:23962:13:b046f619-3e41', 'host:23962:13:b046f619-3e41', 1, 1798565233572, 10000, NULL),
-	('inbox/kitchen/tickets', '0', 'host:23962:12:b046f619-3e41', 2, 1798565233587, 10000, NULL),
-	('inbox/kitchen/tickets', '1', 'host:23962:12:b046f619-3e41', 2, 1798565233587, 10000, NULL),
-	('inbox/kitchen/tickets', '2', 'host:23962:12:b046f619-3e41', 2, 1798565233587, 10000, NULL),
-	('inbox/kitchen/tickets', '3', 'host:23962:12:b046f619-3e41', 2, 1798565233587, 10000, NULL),
-	('inbox/kitchen/tickets', '4', 'host:23962:12:b046f619-3e41', 2, 1798565233587, 10000, NULL),
-	('inbox/kitchen/tickets', '5', 'host:23962:12:b046f619-3e41', 2, 1798565233587, 10000, NULL),
-	('inbox/kitchen/tickets', '6', 'host:23962:12:b046f619-3e41', 2, 1798565233587, 10000, NULL),
-	('inbox/kitchen/tickets', '7', 'host:23962:12:b046f619-3e41', 2, 1798565233587, 10000, NULL),
-	('drained', 'inbox/billing/orders', 'drain', 1, 1798565223119, 600000, NULL),
-	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798565223119, 600000, NULL),
-	('drained', 'inbox/sagas/replies', 'drain', 1, 1798565223119, 600000, NULL),
-	('drained', 'saga/checkout', 'drain', 1, 1798565223119, 600000, NULL),
-	('drained', 'saga/child', 'drain', 1, 1798565223119, 600000, NULL),
-	('drained', 'saga/index', 'drain', 1, 1798565223119, 600000, NULL),
-	('drained', 'saga/report', 'drain', 1, 1798565223119, 600000, NULL),
-	('drained', 'schedule/report', 'drain', 1, 1798565223119, 600000, NULL),
-	('outbox/default/members', 'host:23962:10:b046f619-3e41', 'host:23962:10:b046f619-3e41', 1, 1798565233545, 10000, NULL),
-	('inbox/billing/orders/members', 'host:23962:11:b046f619-3e41', 'host:23962:11:b046f619-3e41', 1, 1798565233562, 10000, NULL),
-	('outbox/default', 'mover', 'host:23962:10:b046f619-3e41', 1, 1798565233584, 10000, NULL);
+	('drained', 'inbox/mail/orders', 'drain', 1, 1798567456361, 600000, NULL),
+	('drained', 'outbox/default', 'drain', 1, 1798567456361, 600000, NULL),
+	('inbox/mail/orders', '0', 'host:7289:2:669008ec-469c', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '1', 'host:7289:2:669008ec-469c', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '6', 'host:7289:2:669008ec-469c', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '2', 'host:7289:2:669008ec-469c', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '4', 'host:7289:2:669008ec-469c', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '3', 'host:7289:2:669008ec-469c', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '5', 'host:7289:2:669008ec-469c', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '7', 'host:7289:2:669008ec-469c', 1, 0, 10000, NULL),
+	('drained', 'inbox/billing/orders', 'drain', 1, 1798567464274, 600000, NULL),
+	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798567464274, 600000, NULL),
+	('drained', 'inbox/sagas/replies', 'drain', 1, 1798567464274, 600000, NULL),
+	('drained', 'saga/checkout', 'drain', 1, 1798567464274, 600000, NULL),
+	('drained', 'saga/child', 'drain', 1, 1798567464274, 600000, NULL),
+	('drained', 'saga/index', 'drain', 1, 1798567464274, 600000, NULL),
+	('drained', 'saga/report', 'drain', 1, 1798567464274, 600000, NULL),
+	('inbox/billing/orders', '0', 'host:7289:11:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
+	('inbox/billing/orders', '1', 'host:7289:11:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
+	('inbox/billing/orders', '2', 'host:7289:11:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
+	('inbox/kitchen/tickets', '0', 'host:7289:12:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
+	('inbox/kitchen/tickets', '1', 'host:7289:12:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
+	('inbox/kitchen/tickets', '2', 'host:7289:12:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
+	('inbox/kitchen/tickets', '3', 'host:7289:12:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
+	('inbox/kitchen/tickets', '4', 'host:7289:12:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
+	('inbox/kitchen/tickets', '5', 'host:7289:12:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
+	('inbox/kitchen/tickets', '6', 'host:7289:12:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
+	('inbox/kitchen/tickets', '7', 'host:7289:12:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
+	('inbox/billing/orders', '3', 'host:7289:11:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
+	('inbox/billing/orders', '4', 'host:7289:11:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
+	('inbox/billing/orders', '5', 'host:7289:11:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
+	('inbox/billing/orders', '6', 'host:7289:11:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
+	('inbox/billing/orders', '7', 'host:7289:11:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
+	('inbox/sagas/replies', '0', 'host:7289:13:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
+	('inbox/sagas/replies', '1', 'host:7289:13:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
+	('inbox/sagas/replies', '2', 'host:7289:13:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
+	('inbox/sagas/replies', '3', 'host:7289:13:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
+	('inbox/sagas/replies', '4', 'host:7289:13:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
+	('inbox/sagas/replies', '5', 'host:7289:13:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
+	('inbox/sagas/replies', '6', 'host:7289:13:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
+	('inbox/sagas/replies', '7', 'host:7289:13:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
+	('saga-runners/members', 'host:7289:9:669008ec-469c', 'host:7289:9:669008ec-469c', 1, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
+	('drained', 'schedule/report', 'drain', 1, 1798567464274, 600000, NULL),
+	('outbox/default', 'mover', 'host:7289:10:669008ec-469c', 1, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
+	('outbox/default/members', 'host:7289:10:669008ec-469c', 'host:7289:10:669008ec-469c', 1, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
+	('inbox/billing/orders/members', 'host:7289:11:669008ec-469c', 'host:7289:11:669008ec-469c', 1, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
+	('inbox/sagas/replies/members', 'host:7289:13:669008ec-469c', 'host:7289:13:669008ec-469c', 1, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
+	('inbox/kitchen/tickets/members', 'host:7289:12:669008ec-469c', 'host:7289:12:669008ec-469c', 1, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75');
 INSERT INTO holdfast.holdfast_lock VALUES
-	('import', 1798565223483000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:23962:8:b046f619-3e41/1", "leftMs": 5000}]', 1798565223483);
+	('import', 1798567467904000, '[{"mode": "exclusive", "ageMs": 1830, "limit": 1, "behind": 1830000, "holder": "host:7289:8:669008ec-469c/1", "leftMs": 5000}]', 1798567467904);
 INSERT INTO holdfast.holdfast_outbox VALUES
-	('replica', 6, 0, 7, 1798565223840, NULL, '6f96739c-5c05-4a0a-b316-97617edd32cb', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2c2d75d91-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798565223825001]],"alive":[["berlin",1798565223825001,{"at":"01a2c2d75d91-0000-berlin","value":"soup"}]]}}', NULL),
-	('default', 9, 1, 8, 1798565223841, NULL, 'c4fb707e-3a91-4df9-9d38-5f3eee3b407b', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
+	('replica', 6, 0, 7, 1798567468808, NULL, 'befd77a0-b26d-4d92-91e7-107899769b31', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2c2f99e73-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798567468638001]],"alive":[["berlin",1798567468638001,{"at":"01a2c2f99e73-0000-berlin","value":"soup"}]]}}', NULL),
+	('default', 9, 1, 8, 1798567468815, NULL, '7c032476-efe9-45aa-ba52-cbe16a8d2dce', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_outbox_floor VALUES
-	('default', 2, '1798565221.44172 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
+	('default', 4, '1798567452.86914 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
 INSERT INTO holdfast.holdfast_outbox_later VALUES
-	(1, 'default', 13, 1798651622232, 1798565222232, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
+	(1, 'default', 13, 1798653857125, 1798567457125, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_queue_group VALUES
-	(94269963631271, 'orders', 'mail', 8),
-	(113226367639705, 'orders', 'billing', 8),
-	(49618787428432, 'replies', 'sagas', 8),
-	(55464306028510, 'tickets', 'kitchen', 8);
+	(54810981641834, 'orders', 'mail', 8),
+	(25292981736236, 'tickets', 'kitchen', 8),
+	(72533632097910, 'orders', 'billing', 8),
+	(1492301480859, 'replies', 'sagas', 8);
 INSERT INTO holdfast.holdfast_queue_head VALUES
 	(1, 6, NULL);
 INSERT INTO holdfast.holdfast_queue_message VALUES
-	(0, 1798565222222, 1798565222403, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
-	(1, 1798565222226, 1798565222403, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
-	(2, 1798565222228, 1798565222403, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
-	(3, 1798565222229, 1798565222403, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
-	(4, 1798565222797, 1798565222855, 11, 0, 'tickets', 'asking~rkimyp0qc/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~rkimyp0qc","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
-	(5, 1798565222797, 1798565222855, 15, 0, 'tickets', 'cancelled~1s2zdy9ngn/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1s2zdy9ngn","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+	(0, 1798567457061, 1798567458010, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
+	(1, 1798567457066, 1798567458010, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
+	(2, 1798567457080, 1798567458010, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
+	(3, 1798567457109, 1798567458010, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
+	(4, 1798567460986, 1798567461809, 11, 0, 'tickets', 'asking~er7jmqppq/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~er7jmqppq","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
+	(5, 1798567461629, 1798567461809, 15, 0, 'tickets', 'cancelled~1cm0pexgbj/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1cm0pexgbj","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 INSERT INTO holdfast.holdfast_queue_pending VALUES
-	(94269963631271, 0, 1798565222403, 5),
-	(94269963631271, 1, 1798565222403, 7),
-	(94269963631271, 2, 1798565222403, 1),
-	(94269963631271, 3, 1798565222403, 1);
+	(54810981641834, 0, 1798567458010, 5),
+	(54810981641834, 1, 1798567458010, 7),
+	(54810981641834, 2, 1798567458010, 1),
+	(54810981641834, 3, 1798567458010, 1);
 INSERT INTO holdfast.holdfast_queue_topic VALUES
+	('tickets', 0, 0),
 	('orders', 0, 0),
-	('replies', 0, 0),
-	('tickets', 0, 0);
+	('replies', 0, 0);
 INSERT INTO holdfast.holdfast_replica_change VALUES
-	(301, 1, 577638289623);
+	(301, 1, 445172814272);
 INSERT INTO holdfast.holdfast_replica_member VALUES
 	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_replica_record VALUES
-	('cart', 'ada', '[["berlin",1798565223825001]]', '[["berlin",1798565223825001,{"at":"01a2c2d75d91-0000-berlin","value":"soup"}]]', 0, 20686664205384, 210584359194839, 1798565223828, 0);
+	('cart', 'ada', '[["berlin",1798567468638001]]', '[["berlin",1798567468638001,{"at":"01a2c2f99e73-0000-berlin","value":"soup"}]]', 0, 20686664205384, 46624661180864, 1798567468662, 0);
 INSERT INTO holdfast.holdfast_saga VALUES
-	(17090418354948, 1798565222274, NULL, NULL, NULL, 315360000000, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798651622274, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(270708624704262, 1798565222280, NULL, NULL, NULL, 2592000000, 0, 0, '3421d0e2-341a-4b93-85f8-301f2c0f8aea', 'index', NULL, NULL, 'page', '', 'page', NULL, NULL, 'hBSe1SrjMv-5LVbU', '"last"', NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798651622291, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(279346866427177, 1798565222242, NULL, NULL, NULL, 315360000000, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798651622655, 1, 'host:23962:3:b046f619-3e41', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(244502307703864, 1798565222253, NULL, NULL, NULL, 315360000000, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:23962:3:b046f619-3e41', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(73014874481136, 1798565222259, NULL, NULL, NULL, 315360000000, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:23962:3:b046f619-3e41', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(5108313273854, 1798565222249, NULL, NULL, NULL, 315360000000, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:23962:3:b046f619-3e41', NULL, NULL, 'running', NULL, 'saga "parent/child"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(77777821395444, 1798565222260, NULL, NULL, NULL, 315360000000, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:23962:3:b046f619-3e41', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(180784793404679, 1798565222262, NULL, NULL, NULL, 315360000000, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:23962:3:b046f619-3e41', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(157304795543556, 1798565222237, NULL, NULL, NULL, 315360000000, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:23962:3:b046f619-3e41', NULL, 1798565222885, 'completed', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(51810798789047, 1798565222725, NULL, 5108313273854, NULL, 315360000000, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, NULL, NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798651622886, 1, 'host:23962:3:b046f619-3e41', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(41369081762944, 1798565222272, NULL, NULL, NULL, 315360000000, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:23962:3:b046f619-3e41', NULL, NULL, 'stuck', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(263352083463606, 1798565222267, NULL, NULL, NULL, 315360000000, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798618355920, 2, 'host:23962:9:b046f619-3e41', NULL, NULL, 'running', NULL, 'retry of do "charge"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(14684826737465, 1798565222270, NULL, NULL, NULL, 315360000000, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798628444469, 2, 'host:23962:9:b046f619-3e41', NULL, NULL, 'compensating', NULL, 'retry of compensate "reserve"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(71102367284823, 1798565223796, NULL, NULL, NULL, 315360000000, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798565223796, 1, 'host:23962:9:b046f619-3e41', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(164657371485007, 1798565223833, NULL, NULL, NULL, 315360000000, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798565223833, 1, 'host:23962:9:b046f619-3e41', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT);
+	(66366542061332, 1798567457551, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798653857551, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(152985998586574, 1798567457555, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, '25ba07c0-4641-4a3d-882d-16414c873615', 'index', NULL, NULL, 'page', '', 'page', NULL, NULL, 'hBSe1SrjMv-5LVbU', '"last"', NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798653857600, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(209194353394515, 1798567457235, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798653859903, 1, 'host:7289:3:669008ec-469c', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(69802612744137, 1798567457286, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:7289:3:669008ec-469c', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(162141984540657, 1798567457277, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:7289:3:669008ec-469c', NULL, NULL, 'running', NULL, 'saga "parent/child"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(179129931565549, 1798567460147, NULL, 162141984540657, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, NULL, NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798653860726, 1, 'host:7289:3:669008ec-469c', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(149565620872172, 1798567457351, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:7289:3:669008ec-469c', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(41627795666606, 1798567457367, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:7289:3:669008ec-469c', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(137138823897823, 1798567457413, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:7289:3:669008ec-469c', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(230989107143548, 1798567457157, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:7289:3:669008ec-469c', NULL, 1798567462322, 'completed', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(162675215269597, 1798567457524, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:7289:3:669008ec-469c', NULL, NULL, 'stuck', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(255113693737970, 1798567457448, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798632546134, 2, 'host:7289:9:669008ec-469c', NULL, NULL, 'running', NULL, 'retry of do "charge"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(141063847923672, 1798567457504, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798618085595, 2, 'host:7289:9:669008ec-469c', NULL, NULL, 'compensating', NULL, 'retry of compensate "reserve"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(184300357886174, 1798567468398, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798567468398, 1, 'host:7289:9:669008ec-469c', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
+	(269044184955598, 1798567468730, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798567468730, 1, 'host:7289:9:669008ec-469c', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT);
 INSERT INTO holdfast.holdfast_saga_call VALUES
-	(157304795543556, 1798565222551, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798565222573, NULL),
-	(5108313273854, 1798565222551, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798565222585, NULL),
-	(279346866427177, 1798565222551, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798565222575, NULL),
-	(244502307703864, 1798565222552, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798565222590, NULL),
-	(73014874481136, 1798565222552, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798565222657, NULL),
-	(157304795543556, 1798565222602, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798565222654, NULL),
-	(279346866427177, 1798565222604, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798565222654, NULL),
-	(5108313273854, 1798565222606, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798565222654, NULL),
-	(244502307703864, 1798565222607, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798565222654, NULL),
-	(279346866427177, 1798565222655, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798651622655, 1798565222655, NULL),
-	(5108313273854, 1798565222656, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(77777821395444, 1798565222552, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798565222717, NULL),
-	(180784793404679, 1798565222552, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798565222720, NULL),
-	(263352083463606, 1798565222552, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798565222722, NULL),
-	(73014874481136, 1798565222686, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798565222751, NULL),
-	(263352083463606, 1798565222742, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798565222775}', 1798618355920, NULL, NULL),
-	(77777821395444, 1798565222740, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798565222778, NULL),
-	(180784793404679, 1798565222741, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798565222778, NULL),
-	(77777821395444, 1798565222780, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL),
-	(180784793404679, 1798565222780, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL),
-	(14684826737465, 1798565222844, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798565222848, NULL),
-	(14684826737465, 1798565222848, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798565222848, NULL),
-	(51810798789047, 1798565222886, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798651622886, 1798565222886, NULL),
-	(41369081762944, 1798565222881, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798565222898, NULL),
-	(41369081762944, 1798565222898, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798565222898, NULL),
-	(157304795543556, 1798565222656, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, 1798565222871, NULL),
-	(14684826737465, 1798565222552, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798565222914}', 1798628444469, 1798565222833, NULL),
-	(41369081762944, 1798565222552, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798565222866, NULL),
-	(71102367284823, 1798565223796, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798565223801, NULL),
-	(71102367284823, 1798565223803, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
+	(230989107143548, 1798567459023, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798567459286, NULL),
+	(209194353394515, 1798567459023, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798567459307, NULL),
+	(162141984540657, 1798567459023, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798567459338, NULL),
+	(69802612744137, 1798567459023, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798567459344, NULL),
+	(230989107143548, 1798567459503, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798567459903, NULL),
+	(209194353394515, 1798567459518, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798567459903, NULL),
+	(209194353394515, 1798567459904, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798653859903, 1798567459904, NULL),
+	(162141984540657, 1798567459759, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798567460039, NULL),
+	(69802612744137, 1798567459786, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798567460039, NULL),
+	(162141984540657, 1798567460081, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(149565620872172, 1798567459023, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798567460611, NULL),
+	(41627795666606, 1798567459023, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798567460632, NULL),
+	(179129931565549, 1798567460726, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798653860726, 1798567460726, NULL),
+	(137138823897823, 1798567459023, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798567460857, NULL),
+	(149565620872172, 1798567460783, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798567460895, NULL),
+	(41627795666606, 1798567460815, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798567460895, NULL),
+	(255113693737970, 1798567459023, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798567460858, NULL),
+	(41627795666606, 1798567460910, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL),
+	(255113693737970, 1798567460935, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798567461091}', 1798632546134, NULL, NULL),
+	(137138823897823, 1798567460934, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798567461118, NULL),
+	(137138823897823, 1798567461119, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL),
+	(162675215269597, 1798567459023, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798567461906, NULL),
+	(141063847923672, 1798567459023, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798567463006}', 1798618085595, 1798567461904, NULL),
+	(184300357886174, 1798567468398, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798567468495, NULL),
+	(184300357886174, 1798567468521, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(230989107143548, 1798567459904, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, 1798567462016, NULL),
+	(141063847923672, 1798567461966, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798567462240, NULL),
+	(162675215269597, 1798567461990, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798567462240, NULL),
+	(141063847923672, 1798567462242, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798567462242, NULL),
+	(162675215269597, 1798567462243, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798567462243, NULL);
 INSERT INTO holdfast.holdfast_saga_runner VALUES
 	('checkout', ''),
 	('child', ''),
 	('index', ''),
 	('report', ''),
-	('checkout', 'host:23962:9:b046f619-3e41'),
-	('child', 'host:23962:9:b046f619-3e41'),
-	('index', 'host:23962:9:b046f619-3e41'),
-	('report', 'host:23962:9:b046f619-3e41');
+	('checkout', 'host:7289:9:669008ec-469c'),
+	('child', 'host:7289:9:669008ec-469c'),
+	('index', 'host:7289:9:669008ec-469c'),
+	('report', 'host:7289:9:669008ec-469c');
 INSERT INTO holdfast.holdfast_saga_schedule VALUES
-	('report', 1798565222524, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:23962:9:b046f619-3e41","isFunction":true}]', NULL, NULL);
+	('report', 1798567458816, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:7289:9:669008ec-469c","isFunction":true}]', NULL, NULL, 1798599600000, NULL, 1, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_saga_signal VALUES
-	(1798565223835324, 'signalled', 73014874481136, 'checkout', 'approved', 'd788d377-a857-4822-ae36-4853a988fb79', 'null', 1798565223835, NULL),
-	(1798565223838179, 'cancelled', 180784793404679, 'checkout', '/cancel', '7d0993ab-de51-4f58-8d5f-097902a7c89b', NULL, 1798565223838, NULL);
+	(1798567468761078, 'signalled', 149565620872172, 'checkout', 'approved', 'cd90c1ff-894e-403a-a697-bbed27ed2882', 'null', 1798567468761, NULL),
+	(1798567468781843, 'cancelled', 137138823897823, 'checkout', '/cancel', '467d4444-9e23-41a3-a158-b307c5c3ef59', NULL, 1798567468782, NULL);
 INSERT INTO holdfast.holdfast_schema VALUES
 	(1, 1, 1);
 INSERT INTO holdfast.holdfast_two_phase VALUES
-	('f7ea47febfb119cc0ded2000', '4a1b73f39667ffd7', 'commit', '{"bank":"7724778802453106153/5"}', '806faf2c-cc4a-4680-b8bb-14f07fbfa6d8', 1798565223348, 1798565223374, 1798565223422, NULL, 957, 315360000000),
-	('3a444c9cb9927bcea172ba12', '4a1b73f39667ffd7', 'commit', '{"bank":"7724778802453106153/5"}', '806faf2c-cc4a-4680-b8bb-14f07fbfa6d8', 1798565223447, 1798565223459, NULL, NULL, 961, 315360000000);
+	('dc1848f39699a425bf96bb16', '23788104fdb1ae51', 'commit', '{"bank":"7724788367033171468/5"}', '168ecc9c-d04a-46f0-83b4-0eb53d2a0cf6', 1798567465298, 1798567465411, 1798567465700, NULL, 970, 315360000000),
+	('302c4671bac5e972c4f3bc51', '23788104fdb1ae51', 'commit', '{"bank":"7724788367033171468/5"}', '168ecc9c-d04a-46f0-83b4-0eb53d2a0cf6', 1798567465919, 1798567465959, NULL, NULL, 974, 315360000000);
 INSERT INTO holdfast.holdfast_two_phase_log VALUES
-	('default', '4a1b73f39667ffd7', '{"shop":"7724778802453106153/5 1441716 7724778802453106153/5 1441716","bank":"7724778802453106153/5 1441716 7724778802453106153/5 1441716"}', 0);
+	('default', '23788104fdb1ae51', '{"shop":"7724788367033171468/5 12869143 7724788367033171468/5 12869143","bank":"7724788367033171468/5 12869143 7724788367033171468/5 12869143"}', 0);
 INSERT INTO holdfast.holdfast_two_phase_receipt VALUES
-	('4a1b73f39667ffd7', 'bank', 1798565223348, 'f7ea47febfb119cc0ded2000');
+	('23788104fdb1ae51', 'bank', 1798567465298, 'dc1848f39699a425bf96bb16');
 INSERT INTO public.effect VALUES
 	('request', ''),
 	('completed reserve', ''),
@@ -1086,20 +1093,20 @@ INSERT INTO public.effect VALUES
 	('waiting reserve', ''),
 	('signalled reserve', ''),
 	('asking reserve', ''),
-	('cancelled reserve', ''),
 	('retrying reserve', ''),
+	('cancelled reserve', ''),
 	('compensating reserve', ''),
 	('stuck reserve', ''),
 	('completed ship', ''),
+	('cancelled cook', '["replies","cancelled~1cm0pexgbj","cook"]'),
 	('billing handled', ''),
-	('cancelled cook', '["replies","cancelled~1s2zdy9ngn","cook"]'),
-	('asking cook', '["replies","asking~rkimyp0qc","cook"]'),
+	('asking cook', '["replies","asking~er7jmqppq","cook"]'),
 	('transfer finished credit', ''),
 	('transfer finished debit', ''),
 	('transfer decided credit', ''),
 	('crashed reserve', ''),
-	('given', '{"key":"17f86b61-d81e-8412-9352-1e98ef7b6017","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTY1MjIzODI1MDAxXV0","id":"7825488622542424286","token":"1798565223483000"}');
-SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798565221458139, true);
+	('given', '{"key":"893ec0ce-55d1-84aa-b539-e85fc5bf8ae1","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTY3NDY4NjM4MDAxXV0","id":"7825488622542424286","token":"1798567466074000"}');
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798567452885566, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_later_id_seq', 1, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_sequence_seq', 8, true);
 ALTER TABLE ONLY holdfast.holdfast_audit
@@ -1222,33 +1229,50 @@ CASE
     ELSE NULL::integer
 END)) WHERE ((debounce_key IS NOT NULL) AND (ended_at_ms IS NULL));
 CREATE INDEX holdfast_saga_ended ON holdfast.holdfast_saga USING btree (ended_at_ms) WHERE (ended_at_ms IS NOT NULL);
-CREATE INDEX holdfast_saga_expiry ON holdfast.holdfast_saga USING btree ((((ended_at_ms + retention_ms) + kept_ms))) WHERE (((ended_at_ms + retention_ms) + kept_ms) IS NOT NULL);
+CREATE INDEX holdfast_saga_expiry ON holdfast.holdfast_saga USING btree ((((ended_at_ms +
+CASE
+    WHEN (cause IS NULL) THEN retention_ms
+    WHEN (failure_retention_ms IS NOT NULL) THEN failure_retention_ms
+    WHEN (retention_ms > '2592000000'::bigint) THEN retention_ms
+    ELSE '2592000000'::bigint
+END) + kept_ms))) WHERE (((ended_at_ms +
+CASE
+    WHEN (cause IS NULL) THEN retention_ms
+    WHEN (failure_retention_ms IS NOT NULL) THEN failure_retention_ms
+    WHEN (retention_ms > '2592000000'::bigint) THEN retention_ms
+    ELSE '2592000000'::bigint
+END) + kept_ms) IS NOT NULL);
 CREATE INDEX holdfast_saga_flow_key ON holdfast.holdfast_saga USING btree (name, flow_key) WHERE ((flow_key IS NOT NULL) AND (held_epoch IS NOT NULL));
 CREATE INDEX holdfast_saga_interrupted ON holdfast.holdfast_saga USING btree (name) WHERE (interruptions >= 3);
 CREATE INDEX holdfast_saga_key ON holdfast.holdfast_saga USING btree (saga_key, started_at_ms, id) WHERE (saga_key IS NOT NULL);
-CREATE INDEX holdfast_saga_limited ON holdfast.holdfast_saga USING btree (name, urgency, flow_key, poll_at_ms) WHERE ((poll_at_ms IS NOT NULL) AND (flow_key IS NOT NULL));
+CREATE INDEX holdfast_saga_limited ON holdfast.holdfast_saga USING btree (name, urgency, flow_key, poll_at_ms, place) WHERE ((poll_at_ms IS NOT NULL) AND (flow_key IS NOT NULL));
+CREATE INDEX holdfast_saga_outlasted ON holdfast.holdfast_saga USING btree (name) WHERE ((held_epoch IS NOT NULL) AND (ended_at_ms IS NOT NULL));
 CREATE INDEX holdfast_saga_poll ON holdfast.holdfast_saga USING btree (name, poll_at_ms) WHERE ((poll_at_ms IS NOT NULL) AND (urgency >= 0));
 CREATE INDEX holdfast_saga_rate_window_expiry ON holdfast.holdfast_saga_rate_window USING btree (((window_at_ms + window_ms)));
 CREATE INDEX holdfast_saga_request_id ON holdfast.holdfast_saga_request USING btree (COALESCE(id, request_id));
 CREATE INDEX holdfast_saga_request_order ON holdfast.holdfast_saga_request USING btree (name, number);
 CREATE INDEX holdfast_saga_runner_owner ON holdfast.holdfast_saga_runner USING btree (owner);
+CREATE INDEX holdfast_saga_schedule_declared ON holdfast.holdfast_saga_schedule USING btree (name) WHERE (is_declared = 1);
+CREATE INDEX holdfast_saga_schedule_kind ON holdfast.holdfast_saga_schedule USING btree (saga_name, name);
+CREATE INDEX holdfast_saga_schedule_next ON holdfast.holdfast_saga_schedule USING btree (saga_name, next_at_ms) WHERE ((next_at_ms IS NOT NULL) AND (paused_by IS NULL));
+CREATE INDEX holdfast_saga_schedule_tick ON holdfast.holdfast_saga_schedule USING btree (last_tick_ms);
 CREATE INDEX holdfast_saga_signal_order ON holdfast.holdfast_saga_signal USING btree (incarnation, number);
 CREATE INDEX holdfast_saga_signal_unread ON holdfast.holdfast_saga_signal USING btree (unread_in, number) WHERE (unread_in IS NOT NULL);
 CREATE INDEX holdfast_saga_status ON holdfast.holdfast_saga USING btree (status, name, started_at_ms, id) WHERE (status IS NOT NULL);
 CREATE UNIQUE INDEX holdfast_saga_unique ON holdfast.holdfast_saga USING btree (name, unique_key) WHERE ((unique_key IS NOT NULL) AND (ended_at_ms IS NULL));
-CREATE INDEX holdfast_saga_urgency ON holdfast.holdfast_saga USING btree (name, urgency, poll_at_ms) WHERE ((poll_at_ms IS NOT NULL) AND (priority >= 0));
+CREATE INDEX holdfast_saga_urgency ON holdfast.holdfast_saga USING btree (name, urgency, poll_at_ms, place) WHERE ((poll_at_ms IS NOT NULL) AND (priority >= 0));
 CREATE INDEX holdfast_two_phase_expiry ON holdfast.holdfast_two_phase USING btree (((begun_at_ms + retention_ms))) WHERE ((decision = 'abort'::text) AND (finished_at_ms IS NOT NULL));
 CREATE INDEX holdfast_two_phase_finished ON holdfast.holdfast_two_phase USING btree (log, decision, begun_at_ms, id) WHERE (finished_at_ms IS NOT NULL);
 CREATE INDEX holdfast_two_phase_open ON holdfast.holdfast_two_phase USING btree (log, begun_at_ms, id) WHERE (finished_at_ms IS NULL);
 CREATE TRIGGER holdfast_count AFTER INSERT OR DELETE OR UPDATE ON holdfast.holdfast_replica_record FOR EACH ROW EXECUTE FUNCTION holdfast.holdfast_replica_count();
 CREATE TRIGGER holdfast_count_all AFTER TRUNCATE ON holdfast.holdfast_replica_record FOR EACH STATEMENT EXECUTE FUNCTION holdfast.holdfast_replica_count();
-UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7724778802453106153/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
+UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7724788367033171468/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
 COMMIT;
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer decided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(4a1b73f39667ffd7,bank,1798565223447,3a444c9cb9927bcea172ba12)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:4a1b73f39667ffd7:3a444c9cb9927bcea172ba12:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(23788104fdb1ae51,bank,1798567465919,302c4671bac5e972c4f3bc51)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:23788104fdb1ae51:302c4671bac5e972c4f3bc51:bank';
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer undecided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(4a1b73f39667ffd7,bank,1798565223450,c25847f3973606179d7d33c6)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:4a1b73f39667ffd7:c25847f3973606179d7d33c6:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(23788104fdb1ae51,bank,1798567465952,4619478f9c74b254da840233)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:23788104fdb1ae51:4619478f9c74b254da840233:bank';

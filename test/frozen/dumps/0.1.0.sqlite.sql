@@ -12,53 +12,53 @@ CREATE TABLE IF NOT EXISTS "holdfast_lease" (
   heartbeat text,
   primary key (scope, name)
 ) without rowid;
-INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798565224724,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798565224724,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798565224496,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798565224724,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798565224496,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/checkout','drain',1,1798565224724,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/child','drain',1,1798565224724,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/index','drain',1,1798565224724,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/report','drain',1,1798565224724,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798565224724,600000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:23962:24:b046f619-3e41',2,1798565234780,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:23962:24:b046f619-3e41',2,1798565234780,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:23962:24:b046f619-3e41',2,1798565234780,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:23962:24:b046f619-3e41',2,1798565234780,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:23962:24:b046f619-3e41',2,1798565234780,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:23962:24:b046f619-3e41',2,1798565234780,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:23962:24:b046f619-3e41',2,1798565234780,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:23962:24:b046f619-3e41',2,1798565234780,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:23962:24:b046f619-3e41','host:23962:24:b046f619-3e41',1,1798565234779,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:23962:25:b046f619-3e41',2,1798565234790,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:23962:25:b046f619-3e41',2,1798565234790,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:23962:25:b046f619-3e41',2,1798565234790,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:23962:25:b046f619-3e41',2,1798565234790,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:23962:25:b046f619-3e41',2,1798565234790,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:23962:25:b046f619-3e41',2,1798565234790,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:23962:25:b046f619-3e41',2,1798565234790,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:23962:25:b046f619-3e41',2,1798565234790,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:23962:25:b046f619-3e41','host:23962:25:b046f619-3e41',1,1798565234780,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:23962:15:b046f619-3e41',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:23962:15:b046f619-3e41',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:23962:15:b046f619-3e41',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:23962:15:b046f619-3e41',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:23962:15:b046f619-3e41',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:23962:15:b046f619-3e41',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:23962:15:b046f619-3e41',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:23962:15:b046f619-3e41',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:23962:26:b046f619-3e41',2,1798565234793,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:23962:26:b046f619-3e41',2,1798565234793,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:23962:26:b046f619-3e41',2,1798565234793,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:23962:26:b046f619-3e41',2,1798565234793,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:23962:26:b046f619-3e41',2,1798565234793,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:23962:26:b046f619-3e41',2,1798565234793,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:23962:26:b046f619-3e41',2,1798565234793,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:23962:26:b046f619-3e41',2,1798565234793,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:23962:26:b046f619-3e41','host:23962:26:b046f619-3e41',1,1798565234780,10000,NULL);
-INSERT INTO holdfast_lease VALUES('outbox/default/members','host:23962:23:b046f619-3e41','host:23962:23:b046f619-3e41',1,1798565234775,10000,NULL);
-INSERT INTO holdfast_lease VALUES('saga-runners/members','host:23962:22:b046f619-3e41','host:23962:22:b046f619-3e41',1,1798565234776,10000,'4bd84948-9515-4650-9a53-d822c0bd2bd0');
+INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798567474012,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798567474012,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798567472270,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798567474012,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798567472270,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/checkout','drain',1,1798567474012,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/child','drain',1,1798567474012,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/index','drain',1,1798567474012,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/report','drain',1,1798567474012,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798567474012,600000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:7289:24:669008ec-469c',2,1798567484610,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:7289:24:669008ec-469c',2,1798567484610,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:7289:24:669008ec-469c',2,1798567484610,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:7289:24:669008ec-469c',2,1798567484610,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:7289:24:669008ec-469c',2,1798567484610,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:7289:24:669008ec-469c',2,1798567484610,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:7289:24:669008ec-469c',2,1798567484610,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:7289:24:669008ec-469c',2,1798567484610,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:7289:24:669008ec-469c','host:7289:24:669008ec-469c',1,1798567484587,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:7289:25:669008ec-469c',2,1798567484612,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:7289:25:669008ec-469c',2,1798567484612,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:7289:25:669008ec-469c',2,1798567484612,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:7289:25:669008ec-469c',2,1798567484612,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:7289:25:669008ec-469c',2,1798567484612,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:7289:25:669008ec-469c',2,1798567484612,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:7289:25:669008ec-469c',2,1798567484612,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:7289:25:669008ec-469c',2,1798567484612,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:7289:25:669008ec-469c','host:7289:25:669008ec-469c',1,1798567484588,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:7289:15:669008ec-469c',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:7289:15:669008ec-469c',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:7289:15:669008ec-469c',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:7289:15:669008ec-469c',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:7289:15:669008ec-469c',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:7289:15:669008ec-469c',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:7289:15:669008ec-469c',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:7289:15:669008ec-469c',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:7289:26:669008ec-469c',2,1798567484638,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:7289:26:669008ec-469c',2,1798567484638,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:7289:26:669008ec-469c',2,1798567484638,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:7289:26:669008ec-469c',2,1798567484638,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:7289:26:669008ec-469c',2,1798567484638,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:7289:26:669008ec-469c',2,1798567484638,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:7289:26:669008ec-469c',2,1798567484638,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:7289:26:669008ec-469c',2,1798567484638,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:7289:26:669008ec-469c','host:7289:26:669008ec-469c',1,1798567484589,10000,NULL);
+INSERT INTO holdfast_lease VALUES('outbox/default/members','host:7289:23:669008ec-469c','host:7289:23:669008ec-469c',1,1798567484571,10000,NULL);
+INSERT INTO holdfast_lease VALUES('saga-runners/members','host:7289:22:669008ec-469c','host:7289:22:669008ec-469c',1,1798567484573,10000,'b6d63979-a370-4d62-bdb5-197f30b3b825');
 CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   id text not null,
   beat integer not null,
@@ -66,9 +66,9 @@ CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   ttl_ms integer not null,
   primary key (id, beat)
 );
-INSERT INTO holdfast_heartbeat VALUES('762c86af-462c-4f01-b4ec-76046c5cebad',1,1798565234475,10000);
-INSERT INTO holdfast_heartbeat VALUES('deb174ab-3762-4bed-9dea-480eca59bcc9',4,1798565234573,10000);
-INSERT INTO holdfast_heartbeat VALUES('4bd84948-9515-4650-9a53-d822c0bd2bd0',4,1798565234776,10000);
+INSERT INTO holdfast_heartbeat VALUES('0bb0b210-fdf9-4597-8797-b9dcf2cb584e',1,1798567482022,10000);
+INSERT INTO holdfast_heartbeat VALUES('469eb874-7976-4808-ab07-1a1f002e78dd',4,1798567482843,10000);
+INSERT INTO holdfast_heartbeat VALUES('b6d63979-a370-4d62-bdb5-197f30b3b825',4,1798567484573,10000);
 CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   scope text not null,
   id text not null,
@@ -79,21 +79,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   retention_ms integer not null default 604800000,
   primary key (scope, id, phase)
 ) without rowid;
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798565224649,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798565224647,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~1zcdrhiieo/cook:do','tickets',1,NULL,1798565224697,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~v89q8f1v8/cook:do','tickets',1,NULL,1798565224699,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798565224505,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~1zcdrhiieo','',0,NULL,1798565224698,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~1zcdrhiieo','cook/do',0,NULL,1798565224698,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~v89q8f1v8','',0,NULL,1798565224699,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~v89q8f1v8','cook/do',0,NULL,1798565224699,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798567473522,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798567473485,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~a57fj3vfm/cook:do','tickets',1,NULL,1798567473775,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~1kdd1yt0yt/cook:do','tickets',1,NULL,1798567473776,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798567472410,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~a57fj3vfm','',0,NULL,1798567473775,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~a57fj3vfm','cook/do',0,NULL,1798567473775,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1kdd1yt0yt','',0,NULL,1798567473776,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1kdd1yt0yt','cook/do',0,NULL,1798567473776,315360000000);
 CREATE TABLE IF NOT EXISTS "holdfast_fence" (
   resource text primary key,
   token integer not null,
   holder text not null
 ) without rowid;
-INSERT INTO holdfast_fence VALUES('import',1798565224751000,'host:23962:21:b046f619-3e41/1');
+INSERT INTO holdfast_fence VALUES('import',1798567474327000,'host:7289:21:669008ec-469c/1');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   sequence integer primary key autoincrement,
   name text not null,
@@ -107,8 +107,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798565224852,NULL,'04d5df37-c47f-48ea-8818-7ae81c0bdfc6','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2c2d7618f-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798565224847001]],"alive":[["berlin",1798565224847001,{"at":"01a2c2d7618f-0000-berlin","value":"soup"}]]}}',NULL);
-INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798565224854,NULL,'54fecd37-f8ee-403d-91c8-ca20e6843ca3','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798567475160,NULL,'1ebb8d3c-6e7a-4b85-aa32-1848050ebf82','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2c2f9b7ab-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798567475114001]],"alive":[["berlin",1798567475114001,{"at":"01a2c2f9b7ab-0000-berlin","value":"soup"}]]}}',NULL);
+INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798567475183,NULL,'c30beb38-8a8d-431d-97b5-1dd3cfc265d2','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   id integer primary key autoincrement,
   name text not null,
@@ -121,7 +121,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798651624509,1798565224509,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798653872438,1798567472438,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_parked" (
   name text not null,
   partition_no integer not null,
@@ -163,7 +163,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_dead_letter" (
   cause text not null default '',
   error text
 );
-INSERT INTO holdfast_dead_letter VALUES('d995ff56-4fd4-4206-8d19-5c40ab866596','inbox/billing',7,1,0,NULL,0,1798565224650,1798565224507,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+INSERT INTO holdfast_dead_letter VALUES('974fe552-4773-4b62-bf4b-8f56fa25d6de','inbox/billing',7,1,0,NULL,0,1798567473522,1798567472427,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_attempt" (
   scope text not null,
   id text not null,
@@ -178,30 +178,30 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_session" (
   owner text not null,
   primary key (scope, partition_no)
 );
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:23962:24:b046f619-3e41');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:23962:24:b046f619-3e41');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:23962:24:b046f619-3e41');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:23962:24:b046f619-3e41');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:23962:24:b046f619-3e41');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:23962:24:b046f619-3e41');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:23962:24:b046f619-3e41');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:23962:24:b046f619-3e41');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:23962:25:b046f619-3e41');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:23962:25:b046f619-3e41');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:23962:25:b046f619-3e41');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:23962:25:b046f619-3e41');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:23962:25:b046f619-3e41');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:23962:25:b046f619-3e41');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:23962:25:b046f619-3e41');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:23962:25:b046f619-3e41');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:23962:26:b046f619-3e41');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:23962:26:b046f619-3e41');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:23962:26:b046f619-3e41');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:23962:26:b046f619-3e41');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:23962:26:b046f619-3e41');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:23962:26:b046f619-3e41');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:23962:26:b046f619-3e41');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:23962:26:b046f619-3e41');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:7289:24:669008ec-469c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:7289:24:669008ec-469c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:7289:24:669008ec-469c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:7289:24:669008ec-469c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:7289:24:669008ec-469c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:7289:24:669008ec-469c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:7289:24:669008ec-469c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:7289:24:669008ec-469c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:7289:25:669008ec-469c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:7289:25:669008ec-469c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:7289:25:669008ec-469c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:7289:25:669008ec-469c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:7289:25:669008ec-469c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:7289:25:669008ec-469c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:7289:25:669008ec-469c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:7289:25:669008ec-469c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:7289:26:669008ec-469c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:7289:26:669008ec-469c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:7289:26:669008ec-469c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:7289:26:669008ec-469c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:7289:26:669008ec-469c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:7289:26:669008ec-469c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:7289:26:669008ec-469c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:7289:26:669008ec-469c');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   scope text not null,
   topic text not null,
@@ -220,8 +220,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   request text,
   primary key (message_id, scope, topic)
 );
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798565224600001,2,1798565224596,1798646368887,'1798565224507','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798565224600002,1,1798565224596,1798565224648,'1798565224509','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798567473098001,2,1798567473068,1798622273392,'1798567472428','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798567473098002,1,1798567473068,1798567473486,'1798567472429','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_head" (
   id integer primary key,
   next_offset integer not null default 0,
@@ -243,10 +243,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_group" (
   partitions integer not null,
   unique (topic, group_name)
 );
-INSERT INTO holdfast_queue_group VALUES(2614497870762,'orders','mail',8);
-INSERT INTO holdfast_queue_group VALUES(31447334749626,'replies','sagas',8);
-INSERT INTO holdfast_queue_group VALUES(53564736161765,'tickets','kitchen',8);
-INSERT INTO holdfast_queue_group VALUES(101965523598015,'orders','billing',8);
+INSERT INTO holdfast_queue_group VALUES(11831738329222,'replies','sagas',8);
+INSERT INTO holdfast_queue_group VALUES(69070416632210,'tickets','kitchen',8);
+INSERT INTO holdfast_queue_group VALUES(102867398858561,'orders','mail',8);
+INSERT INTO holdfast_queue_group VALUES(125821830030032,'orders','billing',8);
 CREATE TABLE IF NOT EXISTS "holdfast_consumer" (
   topic text not null,
   name text not null,
@@ -273,12 +273,12 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_message" (
   headers text,
   primary key (topic, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_message VALUES(0,1798565224506,1798565224596,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(1,1798565224507,1798565224596,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(2,1798565224507,1798565224596,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(3,1798565224509,1798565224596,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(4,1798565224668,1798565224695,11,0,'tickets','asking~1zcdrhiieo/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~1zcdrhiieo","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
-INSERT INTO holdfast_queue_message VALUES(5,1798565224668,1798565224695,15,0,'tickets','cancelled~v89q8f1v8/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~v89q8f1v8","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(0,1798567472413,1798567473068,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(1,1798567472427,1798567473068,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(2,1798567472428,1798567473068,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(3,1798567472429,1798567473068,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(4,1798567473663,1798567473750,11,0,'tickets','asking~a57fj3vfm/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~a57fj3vfm","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(5,1798567473663,1798567473750,15,0,'tickets','cancelled~1kdd1yt0yt/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1kdd1yt0yt","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   group_id integer not null,
   log_offset integer not null,
@@ -286,10 +286,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   partition_no integer not null,
   primary key (group_id, partition_no, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_pending VALUES(2614497870762,2,1798565224596,1);
-INSERT INTO holdfast_queue_pending VALUES(2614497870762,3,1798565224596,1);
-INSERT INTO holdfast_queue_pending VALUES(2614497870762,0,1798565224596,5);
-INSERT INTO holdfast_queue_pending VALUES(2614497870762,1,1798565224596,7);
+INSERT INTO holdfast_queue_pending VALUES(102867398858561,2,1798567473068,1);
+INSERT INTO holdfast_queue_pending VALUES(102867398858561,3,1798567473068,1);
+INSERT INTO holdfast_queue_pending VALUES(102867398858561,0,1798567473068,5);
+INSERT INTO holdfast_queue_pending VALUES(102867398858561,1,1798567473068,7);
 CREATE TABLE IF NOT EXISTS "holdfast_two_phase_log" (
   name text primary key,
   id text not null,
@@ -328,7 +328,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_lock" (
   entries text not null,
   changed_ms integer not null
 ) without rowid;
-INSERT INTO holdfast_lock VALUES('import',1798565224751000,'[{"holder":"host:23962:21:b046f619-3e41/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798565224751);
+INSERT INTO holdfast_lock VALUES('import',1798567474327000,'[{"holder":"host:7289:21:669008ec-469c/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798567474327);
 CREATE TABLE IF NOT EXISTS "holdfast_id_counter" (
   name text not null,
   instance integer not null,
@@ -343,8 +343,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga" (
   parent_incarnation integer,
   retry_id integer,
   retention_ms integer not null default 2592000000,
+  failure_retention_ms integer,
   kept_ms integer not null default 0,
   priority integer not null default 0,
+  place integer not null default 0,
   id text primary key,
   name text not null,
   kind text,
@@ -396,21 +398,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga" (
     when flow_key is not null then '/queue'
     else '/runner' end) stored
 );
-INSERT INTO holdfast_saga VALUES(234986985519348,1798565224516,NULL,NULL,NULL,315360000000,0,0,'completed','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:23962:16:b046f619-3e41',NULL,1798565224679,'completed','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL);
-INSERT INTO holdfast_saga VALUES(173033627111587,1798565224517,NULL,NULL,NULL,315360000000,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798651624656,1,'host:23962:16:b046f619-3e41',NULL,NULL,'running',NULL,'sleep "wait"');
-INSERT INTO holdfast_saga VALUES(35656983674332,1798565224518,NULL,NULL,NULL,315360000000,0,0,'parent','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:23962:16:b046f619-3e41',NULL,NULL,'running',NULL,'saga "parent/child"');
-INSERT INTO holdfast_saga VALUES(13097705360045,1798565224531,NULL,NULL,NULL,315360000000,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:23962:16:b046f619-3e41',NULL,NULL,'running',NULL,'signal "approved"');
-INSERT INTO holdfast_saga VALUES(157861230054797,1798565224532,NULL,NULL,NULL,315360000000,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:23962:16:b046f619-3e41',NULL,NULL,'running',NULL,'signal "approved"');
-INSERT INTO holdfast_saga VALUES(201269133572784,1798565224533,NULL,NULL,NULL,315360000000,0,0,'asking','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:23962:16:b046f619-3e41',NULL,NULL,'running',NULL,'the reply to "cook"');
-INSERT INTO holdfast_saga VALUES(88102497744692,1798565224534,NULL,NULL,NULL,315360000000,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:23962:16:b046f619-3e41',NULL,NULL,'running',NULL,'the reply to "cook"');
-INSERT INTO holdfast_saga VALUES(27712234550096,1798565224538,NULL,NULL,NULL,315360000000,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798626713602,2,'host:23962:22:b046f619-3e41',NULL,NULL,'running',NULL,'retry of do "charge"');
-INSERT INTO holdfast_saga VALUES(23147489422028,1798565224538,NULL,NULL,NULL,315360000000,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798618744374,2,'host:23962:22:b046f619-3e41',NULL,NULL,'compensating',NULL,'retry of compensate "reserve"');
-INSERT INTO holdfast_saga VALUES(167229127474065,1798565224539,NULL,NULL,NULL,315360000000,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:23962:16:b046f619-3e41',NULL,NULL,'stuck',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}');
-INSERT INTO holdfast_saga VALUES(143397203913756,1798565224539,NULL,NULL,NULL,315360000000,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798651624539,0,NULL,NULL,NULL,'running',NULL,NULL);
-INSERT INTO holdfast_saga VALUES(126993342508771,1798565224540,NULL,NULL,NULL,2592000000,0,0,'e7601685-554f-4061-a568-60d13fb3a505','index',NULL,NULL,'page','','page',NULL,NULL,'hBSe1SrjMv-5LVbU','"last"',NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798651624541,0,NULL,NULL,NULL,'running',NULL,NULL);
-INSERT INTO holdfast_saga VALUES(255495096498784,1798565224668,NULL,35656983674332,NULL,315360000000,0,0,'parent/child','child',NULL,'parent',NULL,NULL,NULL,NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798651624676,1,'host:23962:16:b046f619-3e41',NULL,NULL,'running',NULL,'sleep "wait"');
-INSERT INTO holdfast_saga VALUES(224958627484569,1798565224828,NULL,NULL,NULL,315360000000,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798565224828,1,'host:23962:22:b046f619-3e41',1,NULL,'running',NULL,NULL);
-INSERT INTO holdfast_saga VALUES(146671040345870,1798565224849,NULL,NULL,NULL,315360000000,0,0,'new','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798565224849,1,'host:23962:22:b046f619-3e41',1,NULL,'running',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(258834997396397,1798567472441,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:7289:16:669008ec-469c',NULL,1798567473718,'completed','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL);
+INSERT INTO holdfast_saga VALUES(155511005558146,1798567472459,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798653873571,1,'host:7289:16:669008ec-469c',NULL,NULL,'running',NULL,'sleep "wait"');
+INSERT INTO holdfast_saga VALUES(33862635732247,1798567472459,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:7289:16:669008ec-469c',NULL,NULL,'running',NULL,'saga "parent/child"');
+INSERT INTO holdfast_saga VALUES(244173096182465,1798567472461,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:7289:16:669008ec-469c',NULL,NULL,'running',NULL,'signal "approved"');
+INSERT INTO holdfast_saga VALUES(205116510074791,1798567472475,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:7289:16:669008ec-469c',NULL,NULL,'running',NULL,'signal "approved"');
+INSERT INTO holdfast_saga VALUES(28619096457442,1798567472476,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:7289:16:669008ec-469c',NULL,NULL,'running',NULL,'the reply to "cook"');
+INSERT INTO holdfast_saga VALUES(159029306048549,1798567472477,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:7289:16:669008ec-469c',NULL,NULL,'running',NULL,'the reply to "cook"');
+INSERT INTO holdfast_saga VALUES(158497805006335,1798567472493,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798567474638,2,'host:7289:22:669008ec-469c',1,NULL,'running',NULL,'retry of do "charge"');
+INSERT INTO holdfast_saga VALUES(83589754982141,1798567472495,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798567474638,2,'host:7289:22:669008ec-469c',1,NULL,'compensating',NULL,'retry of compensate "reserve"');
+INSERT INTO holdfast_saga VALUES(262179152518872,1798567472496,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:7289:16:669008ec-469c',NULL,NULL,'stuck',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}');
+INSERT INTO holdfast_saga VALUES(59338282881527,1798567472497,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798653872497,0,NULL,NULL,NULL,'running',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(268314780262140,1798567472523,NULL,NULL,NULL,2592000000,NULL,0,0,0,'b148da0c-b0d8-4891-98df-8cc2acff3b2d','index',NULL,NULL,'page','','page',NULL,NULL,'hBSe1SrjMv-5LVbU','"last"',NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798653872524,0,NULL,NULL,NULL,'running',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(200013277688121,1798567473663,NULL,33862635732247,NULL,315360000000,NULL,0,0,0,'parent/child','child',NULL,'parent',NULL,NULL,NULL,NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798653873692,1,'host:7289:16:669008ec-469c',NULL,NULL,'running',NULL,'sleep "wait"');
+INSERT INTO holdfast_saga VALUES(41982579492035,1798567474937,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798567474937,1,'host:7289:22:669008ec-469c',1,NULL,'running',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(231119882957574,1798567475116,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798567475116,1,'host:7289:22:669008ec-469c',1,NULL,'running',NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_call" (
   incarnation integer not null,
   began_at_ms integer not null,
@@ -435,36 +437,36 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_call" (
   finished_at_ms integer,
   primary key (incarnation, position)
 ) without rowid;
-INSERT INTO holdfast_saga_call VALUES(13097705360045,1798565224622,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798565224627,NULL);
-INSERT INTO holdfast_saga_call VALUES(13097705360045,1798565224637,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798565224655,NULL);
-INSERT INTO holdfast_saga_call VALUES(23147489422028,1798565224657,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798565224657,NULL);
-INSERT INTO holdfast_saga_call VALUES(23147489422028,1798565224622,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798565224675}',1798618744374,1798565224634,NULL);
-INSERT INTO holdfast_saga_call VALUES(23147489422028,1798565224637,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798565224655,NULL);
-INSERT INTO holdfast_saga_call VALUES(27712234550096,1798565224622,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798565224633,NULL);
-INSERT INTO holdfast_saga_call VALUES(27712234550096,1798565224637,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798565224654}',1798626713602,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(35656983674332,1798565224622,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798565224626,NULL);
-INSERT INTO holdfast_saga_call VALUES(35656983674332,1798565224637,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798565224655,NULL);
-INSERT INTO holdfast_saga_call VALUES(35656983674332,1798565224660,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(88102497744692,1798565224622,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798565224630,NULL);
-INSERT INTO holdfast_saga_call VALUES(88102497744692,1798565224637,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798565224655,NULL);
-INSERT INTO holdfast_saga_call VALUES(88102497744692,1798565224660,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(157861230054797,1798565224622,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798565224628,NULL);
-INSERT INTO holdfast_saga_call VALUES(157861230054797,1798565224637,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798565224655,NULL);
-INSERT INTO holdfast_saga_call VALUES(167229127474065,1798565224660,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798565224660,NULL);
-INSERT INTO holdfast_saga_call VALUES(167229127474065,1798565224622,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798565224635,NULL);
-INSERT INTO holdfast_saga_call VALUES(167229127474065,1798565224637,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798565224655,NULL);
-INSERT INTO holdfast_saga_call VALUES(173033627111587,1798565224622,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798565224625,NULL);
-INSERT INTO holdfast_saga_call VALUES(173033627111587,1798565224637,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798565224655,NULL);
-INSERT INTO holdfast_saga_call VALUES(173033627111587,1798565224656,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798651624656,1798565224656,NULL);
-INSERT INTO holdfast_saga_call VALUES(201269133572784,1798565224622,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798565224629,NULL);
-INSERT INTO holdfast_saga_call VALUES(201269133572784,1798565224637,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798565224655,NULL);
-INSERT INTO holdfast_saga_call VALUES(201269133572784,1798565224660,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(224958627484569,1798565224829,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798565224835,NULL);
-INSERT INTO holdfast_saga_call VALUES(224958627484569,1798565224836,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(234986985519348,1798565224622,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798565224623,NULL);
-INSERT INTO holdfast_saga_call VALUES(234986985519348,1798565224637,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798565224655,NULL);
-INSERT INTO holdfast_saga_call VALUES(234986985519348,1798565224660,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,1798565224671,NULL);
-INSERT INTO holdfast_saga_call VALUES(255495096498784,1798565224676,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798651624676,1798565224676,NULL);
+INSERT INTO holdfast_saga_call VALUES(28619096457442,1798567473303,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798567473342,NULL);
+INSERT INTO holdfast_saga_call VALUES(28619096457442,1798567473405,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798567473570,NULL);
+INSERT INTO holdfast_saga_call VALUES(28619096457442,1798567473586,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(33862635732247,1798567473303,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798567473324,NULL);
+INSERT INTO holdfast_saga_call VALUES(33862635732247,1798567473405,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798567473570,NULL);
+INSERT INTO holdfast_saga_call VALUES(33862635732247,1798567473586,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(41982579492035,1798567474991,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798567475029,NULL);
+INSERT INTO holdfast_saga_call VALUES(41982579492035,1798567475091,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(83589754982141,1798567473586,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798567473586,NULL);
+INSERT INTO holdfast_saga_call VALUES(83589754982141,1798567473303,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798567473691}',1798622811315,1798567473374,NULL);
+INSERT INTO holdfast_saga_call VALUES(83589754982141,1798567473405,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798567473570,NULL);
+INSERT INTO holdfast_saga_call VALUES(155511005558146,1798567473303,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798567473315,NULL);
+INSERT INTO holdfast_saga_call VALUES(155511005558146,1798567473405,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798567473570,NULL);
+INSERT INTO holdfast_saga_call VALUES(155511005558146,1798567473571,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798653873571,1798567473571,NULL);
+INSERT INTO holdfast_saga_call VALUES(158497805006335,1798567473303,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798567473356,NULL);
+INSERT INTO holdfast_saga_call VALUES(158497805006335,1798567473405,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798567473566}',1798639246466,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(159029306048549,1798567473303,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798567473354,NULL);
+INSERT INTO holdfast_saga_call VALUES(159029306048549,1798567473405,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798567473570,NULL);
+INSERT INTO holdfast_saga_call VALUES(159029306048549,1798567473586,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(200013277688121,1798567473692,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798653873692,1798567473692,NULL);
+INSERT INTO holdfast_saga_call VALUES(205116510074791,1798567473303,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798567473328,NULL);
+INSERT INTO holdfast_saga_call VALUES(205116510074791,1798567473405,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798567473570,NULL);
+INSERT INTO holdfast_saga_call VALUES(244173096182465,1798567473303,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798567473327,NULL);
+INSERT INTO holdfast_saga_call VALUES(244173096182465,1798567473405,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798567473570,NULL);
+INSERT INTO holdfast_saga_call VALUES(258834997396397,1798567473303,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798567473313,NULL);
+INSERT INTO holdfast_saga_call VALUES(258834997396397,1798567473404,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798567473570,NULL);
+INSERT INTO holdfast_saga_call VALUES(258834997396397,1798567473586,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,1798567473676,NULL);
+INSERT INTO holdfast_saga_call VALUES(262179152518872,1798567473586,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798567473586,NULL);
+INSERT INTO holdfast_saga_call VALUES(262179152518872,1798567473303,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798567473390,NULL);
+INSERT INTO holdfast_saga_call VALUES(262179152518872,1798567473405,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798567473570,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_signal" (
   number integer primary key,
   saga_id text not null,
@@ -477,8 +479,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_signal" (
   refusal text,
   unique (incarnation, name, id)
 );
-INSERT INTO holdfast_saga_signal VALUES(1,'signalled',157861230054797,'checkout','approved','880d1c19-3ce7-46cd-ada8-39de384b4094','null',1798565224851,NULL);
-INSERT INTO holdfast_saga_signal VALUES(2,'cancelled',88102497744692,'checkout','/cancel','715d962f-5938-4894-8bf9-39d16419ce43',NULL,1798565224852,NULL);
+INSERT INTO holdfast_saga_signal VALUES(1,'signalled',205116510074791,'checkout','approved','1946428b-c79c-452b-9333-c1578b031636','null',1798567475157,NULL);
+INSERT INTO holdfast_saga_signal VALUES(2,'cancelled',159029306048549,'checkout','/cancel','16edbfa4-5101-4700-bb85-84c6175680e6',NULL,1798567475158,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_schedule" (
   name text primary key,
   last_tick_ms integer not null,
@@ -487,9 +489,15 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_schedule" (
   saga_name text not null default '',
   runners text not null default '[]',
   run_id text,
-  requested_at_ms integer
-) without rowid;
-INSERT INTO holdfast_saga_schedule VALUES('report',1798565224579,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:23962:22:b046f619-3e41","isFunction":true}]',NULL,NULL);
+  requested_at_ms integer,
+  next_at_ms integer,
+  paused_by text,
+  is_declared smallint not null default 1,
+  saga_key text,
+  input text,
+  context text
+);
+INSERT INTO holdfast_saga_schedule VALUES('report',1798567472897,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:7289:22:669008ec-469c","isFunction":true}]',NULL,NULL,1798599600000,NULL,1,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_runner" (
   name text not null,
   owner text not null,
@@ -499,10 +507,10 @@ INSERT INTO holdfast_saga_runner VALUES('checkout','');
 INSERT INTO holdfast_saga_runner VALUES('child','');
 INSERT INTO holdfast_saga_runner VALUES('index','');
 INSERT INTO holdfast_saga_runner VALUES('report','');
-INSERT INTO holdfast_saga_runner VALUES('checkout','host:23962:22:b046f619-3e41');
-INSERT INTO holdfast_saga_runner VALUES('child','host:23962:22:b046f619-3e41');
-INSERT INTO holdfast_saga_runner VALUES('index','host:23962:22:b046f619-3e41');
-INSERT INTO holdfast_saga_runner VALUES('report','host:23962:22:b046f619-3e41');
+INSERT INTO holdfast_saga_runner VALUES('checkout','host:7289:22:669008ec-469c');
+INSERT INTO holdfast_saga_runner VALUES('child','host:7289:22:669008ec-469c');
+INSERT INTO holdfast_saga_runner VALUES('index','host:7289:22:669008ec-469c');
+INSERT INTO holdfast_saga_runner VALUES('report','host:7289:22:669008ec-469c');
 CREATE TABLE IF NOT EXISTS "holdfast_saga_rate_window" (
   flow_key text primary key,
   window_at_ms integer not null,
@@ -532,7 +540,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_record" (
   retention_ms integer not null default 0,
   primary key (collection, record_key)
 );
-INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin",1798565224847001]]','[["berlin",1798565224847001,{"at":"01a2c2d7618f-0000-berlin","value":"soup"}]]',0,20686664205384,261683492793629,1798565224848,0);
+INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin",1798567475114001]]','[["berlin",1798567475114001,{"at":"01a2c2f9b7ab-0000-berlin","value":"soup"}]]',0,20686664205384,81460636642194,1798567475115,0);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_member" (
   replica text primary key,
   is_self integer not null default 0,
@@ -565,7 +573,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_ack" (
 CREATE TABLE IF NOT EXISTS "holdfast_replica_epoch" (id text primary key, changes integer not null);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_sum" (bucket integer primary key, records integer not null, digests integer not null) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_replica_change" (leaf integer not null, records integer not null, digest integer not null);
-INSERT INTO holdfast_replica_change VALUES(301,1,1099237010717);
+INSERT INTO holdfast_replica_change VALUES(301,1,96776186770);
 CREATE TABLE IF NOT EXISTS "holdfast_audit" (
   id text primary key,
   at_ms integer not null,
@@ -586,7 +594,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_history" (
   failed integer not null,
   longest_wait integer not null
 );
-INSERT INTO holdfast_history VALUES(1047,29976087,0,0,0);
+INSERT INTO holdfast_history VALUES(1084,29976124,0,0,0);
 CREATE TABLE IF NOT EXISTS "holdfast_placement" (subject text primary key, value text not null) without rowid;
 CREATE TABLE effect (what text, detail text);
 INSERT INTO effect VALUES('request','');
@@ -602,10 +610,10 @@ INSERT INTO effect VALUES('compensating reserve','');
 INSERT INTO effect VALUES('stuck reserve','');
 INSERT INTO effect VALUES('billing handled','');
 INSERT INTO effect VALUES('completed ship','');
-INSERT INTO effect VALUES('asking cook','["replies","asking~1zcdrhiieo","cook"]');
-INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~v89q8f1v8","cook"]');
+INSERT INTO effect VALUES('asking cook','["replies","asking~a57fj3vfm","cook"]');
+INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~1kdd1yt0yt","cook"]');
 INSERT INTO effect VALUES('crashed reserve','');
-INSERT INTO effect VALUES('given','{"key":"ea4b077b-ac3a-8878-9bd4-c13caae09f64","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTY1MjI0ODQ3MDAxXV0","id":"7825488622542424286","token":"1798565224751000"}');
+INSERT INTO effect VALUES('given','{"key":"15f4f0a5-a81d-89b7-ab7c-738c24ff50da","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTY3NDc1MTE0MDAxXV0","id":"7825488622542424286","token":"1798567474327000"}');
 DELETE FROM sqlite_sequence;
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox',8);
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox_later',1);
@@ -643,9 +651,9 @@ CREATE INDEX "holdfast_lock_held" on "holdfast_lock" (name) where entries <> '[]
 CREATE INDEX "holdfast_saga_poll" on "holdfast_saga" (name, poll_at_ms) where poll_at_ms is not null and urgency >= 0;
 CREATE INDEX "holdfast_saga_flow_key" on "holdfast_saga" (name, flow_key)
   where flow_key is not null and held_epoch is not null;
-CREATE INDEX "holdfast_saga_urgency" on "holdfast_saga" (name, urgency, poll_at_ms)
+CREATE INDEX "holdfast_saga_urgency" on "holdfast_saga" (name, urgency, poll_at_ms, place)
   where poll_at_ms is not null and priority >= 0;
-CREATE INDEX "holdfast_saga_limited" on "holdfast_saga" (name, urgency, flow_key, poll_at_ms)
+CREATE INDEX "holdfast_saga_limited" on "holdfast_saga" (name, urgency, flow_key, poll_at_ms, place)
   where poll_at_ms is not null and flow_key is not null;
 CREATE UNIQUE INDEX "holdfast_saga_debounce" on "holdfast_saga" (name, debounce_key, (case when begun + is_burst_closed = 0 then 0 end))
   where debounce_key is not null and ended_at_ms is null;
@@ -654,13 +662,22 @@ CREATE UNIQUE INDEX "holdfast_saga_unique" on "holdfast_saga" (name, unique_key)
 CREATE INDEX "holdfast_saga_key" on "holdfast_saga" (saga_key, started_at_ms, id) where saga_key is not null;
 CREATE INDEX "holdfast_saga_deadline" on "holdfast_saga" (name, deadline_at_ms)
   where deadline_at_ms is not null and poll_at_ms is not null and cancel = 0;
+CREATE INDEX "holdfast_saga_outlasted" on "holdfast_saga" (name) where held_epoch is not null and ended_at_ms is not null;
 CREATE INDEX "holdfast_saga_interrupted" on "holdfast_saga" (name) where interruptions >= 3;
 CREATE INDEX "holdfast_saga_cause" on "holdfast_saga" (name, cause, started_at_ms, id) where cause is not null;
 CREATE INDEX "holdfast_saga_status" on "holdfast_saga" (status, name, started_at_ms, id) where status is not null;
 CREATE INDEX "holdfast_saga_ended" on "holdfast_saga" (ended_at_ms) where ended_at_ms is not null;
-CREATE INDEX "holdfast_saga_expiry" on "holdfast_saga" ((ended_at_ms + retention_ms + kept_ms)) where ended_at_ms + retention_ms + kept_ms is not null;
+CREATE INDEX "holdfast_saga_expiry" on "holdfast_saga" ((ended_at_ms + (case when cause is null then retention_ms
+  when failure_retention_ms is not null then failure_retention_ms
+  when retention_ms > 2592000000 then retention_ms else 2592000000 end) + kept_ms)) where ended_at_ms + (case when cause is null then retention_ms
+  when failure_retention_ms is not null then failure_retention_ms
+  when retention_ms > 2592000000 then retention_ms else 2592000000 end) + kept_ms is not null;
 CREATE INDEX "holdfast_saga_signal_order" on "holdfast_saga_signal" (incarnation, number);
 CREATE INDEX "holdfast_saga_signal_unread" on "holdfast_saga_signal" (unread_in, number) where unread_in is not null;
+CREATE INDEX "holdfast_saga_schedule_next" on "holdfast_saga_schedule" (saga_name, next_at_ms) where next_at_ms is not null and paused_by is null;
+CREATE INDEX "holdfast_saga_schedule_kind" on "holdfast_saga_schedule" (saga_name, name);
+CREATE INDEX "holdfast_saga_schedule_declared" on "holdfast_saga_schedule" (name) where is_declared = 1;
+CREATE INDEX "holdfast_saga_schedule_tick" on "holdfast_saga_schedule" (last_tick_ms);
 CREATE INDEX "holdfast_saga_runner_owner" on "holdfast_saga_runner" (owner);
 CREATE INDEX "holdfast_saga_rate_window_expiry" on "holdfast_saga_rate_window" ((window_at_ms + window_ms));
 CREATE INDEX "holdfast_saga_request_order" on "holdfast_saga_request" (name, number);

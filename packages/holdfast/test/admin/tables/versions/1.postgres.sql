@@ -636,8 +636,10 @@ create table "holdfast_saga" (
   parent_incarnation bigint,
   retry_id bigint,
   retention_ms bigint not null default 2592000000,
+  failure_retention_ms bigint,
   kept_ms bigint not null default 0,
   priority integer not null default 0,
+  place integer not null default 0,
   id text primary key,
   name text not null,
   kind text,
@@ -692,9 +694,9 @@ create table "holdfast_saga" (
 create index "holdfast_saga_poll" on "holdfast_saga" (name, poll_at_ms) where poll_at_ms is not null and urgency >= 0;
 create index "holdfast_saga_flow_key" on "holdfast_saga" (name, flow_key)
   where flow_key is not null and held_epoch is not null;
-create index "holdfast_saga_urgency" on "holdfast_saga" (name, urgency, poll_at_ms)
+create index "holdfast_saga_urgency" on "holdfast_saga" (name, urgency, poll_at_ms, place)
   where poll_at_ms is not null and priority >= 0;
-create index "holdfast_saga_limited" on "holdfast_saga" (name, urgency, flow_key, poll_at_ms)
+create index "holdfast_saga_limited" on "holdfast_saga" (name, urgency, flow_key, poll_at_ms, place)
   where poll_at_ms is not null and flow_key is not null;
 create unique index "holdfast_saga_debounce" on "holdfast_saga" (name, debounce_key, (case when begun + is_burst_closed = 0 then 0 end))
   where debounce_key is not null and ended_at_ms is null;
@@ -703,11 +705,16 @@ create unique index "holdfast_saga_unique" on "holdfast_saga" (name, unique_key)
 create index "holdfast_saga_key" on "holdfast_saga" (saga_key, started_at_ms, id) where saga_key is not null;
 create index "holdfast_saga_deadline" on "holdfast_saga" (name, deadline_at_ms)
   where deadline_at_ms is not null and poll_at_ms is not null and cancel = 0;
+create index "holdfast_saga_outlasted" on "holdfast_saga" (name) where held_epoch is not null and ended_at_ms is not null;
 create index "holdfast_saga_interrupted" on "holdfast_saga" (name) where interruptions >= 3;
 create index "holdfast_saga_cause" on "holdfast_saga" (name, cause, started_at_ms, id) where cause is not null;
 create index "holdfast_saga_status" on "holdfast_saga" (status, name, started_at_ms, id) where status is not null;
 create index "holdfast_saga_ended" on "holdfast_saga" (ended_at_ms) where ended_at_ms is not null;
-create index "holdfast_saga_expiry" on "holdfast_saga" ((ended_at_ms + retention_ms + kept_ms)) where ended_at_ms + retention_ms + kept_ms is not null;
+create index "holdfast_saga_expiry" on "holdfast_saga" ((ended_at_ms + (case when cause is null then retention_ms
+  when failure_retention_ms is not null then failure_retention_ms
+  when retention_ms > 2592000000 then retention_ms else 2592000000 end) + kept_ms)) where ended_at_ms + (case when cause is null then retention_ms
+  when failure_retention_ms is not null then failure_retention_ms
+  when retention_ms > 2592000000 then retention_ms else 2592000000 end) + kept_ms is not null;
 create table "holdfast_saga_call" (
   incarnation bigint not null,
   began_at_ms bigint not null,
@@ -754,8 +761,18 @@ create table "holdfast_saga_schedule" (
   saga_name text not null default '',
   runners text not null default '[]',
   run_id text,
-  requested_at_ms bigint
+  requested_at_ms bigint,
+  next_at_ms bigint,
+  paused_by text,
+  is_declared smallint not null default 1,
+  saga_key text,
+  input text,
+  context text
 );
+create index "holdfast_saga_schedule_next" on "holdfast_saga_schedule" (saga_name, next_at_ms) where next_at_ms is not null and paused_by is null;
+create index "holdfast_saga_schedule_kind" on "holdfast_saga_schedule" (saga_name, name);
+create index "holdfast_saga_schedule_declared" on "holdfast_saga_schedule" (name) where is_declared = 1;
+create index "holdfast_saga_schedule_tick" on "holdfast_saga_schedule" (last_tick_ms);
 create table "holdfast_saga_runner" (
   name text not null,
   owner text not null,

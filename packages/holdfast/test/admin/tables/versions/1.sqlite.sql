@@ -305,8 +305,10 @@ create table if not exists "holdfast_saga" (
   parent_incarnation integer,
   retry_id integer,
   retention_ms integer not null default 2592000000,
+  failure_retention_ms integer,
   kept_ms integer not null default 0,
   priority integer not null default 0,
+  place integer not null default 0,
   id text primary key,
   name text not null,
   kind text,
@@ -364,10 +366,10 @@ create index if not exists "holdfast_saga_poll" on "holdfast_saga" (name, poll_a
 create index if not exists "holdfast_saga_flow_key" on "holdfast_saga" (name, flow_key)
   where flow_key is not null and held_epoch is not null;
 --> statement-breakpoint
-create index if not exists "holdfast_saga_urgency" on "holdfast_saga" (name, urgency, poll_at_ms)
+create index if not exists "holdfast_saga_urgency" on "holdfast_saga" (name, urgency, poll_at_ms, place)
   where poll_at_ms is not null and priority >= 0;
 --> statement-breakpoint
-create index if not exists "holdfast_saga_limited" on "holdfast_saga" (name, urgency, flow_key, poll_at_ms)
+create index if not exists "holdfast_saga_limited" on "holdfast_saga" (name, urgency, flow_key, poll_at_ms, place)
   where poll_at_ms is not null and flow_key is not null;
 --> statement-breakpoint
 create unique index if not exists "holdfast_saga_debounce" on "holdfast_saga" (name, debounce_key, (case when begun + is_burst_closed = 0 then 0 end))
@@ -381,6 +383,8 @@ create index if not exists "holdfast_saga_key" on "holdfast_saga" (saga_key, sta
 create index if not exists "holdfast_saga_deadline" on "holdfast_saga" (name, deadline_at_ms)
   where deadline_at_ms is not null and poll_at_ms is not null and cancel = 0;
 --> statement-breakpoint
+create index if not exists "holdfast_saga_outlasted" on "holdfast_saga" (name) where held_epoch is not null and ended_at_ms is not null;
+--> statement-breakpoint
 create index if not exists "holdfast_saga_interrupted" on "holdfast_saga" (name) where interruptions >= 3;
 --> statement-breakpoint
 create index if not exists "holdfast_saga_cause" on "holdfast_saga" (name, cause, started_at_ms, id) where cause is not null;
@@ -389,7 +393,11 @@ create index if not exists "holdfast_saga_status" on "holdfast_saga" (status, na
 --> statement-breakpoint
 create index if not exists "holdfast_saga_ended" on "holdfast_saga" (ended_at_ms) where ended_at_ms is not null;
 --> statement-breakpoint
-create index if not exists "holdfast_saga_expiry" on "holdfast_saga" ((ended_at_ms + retention_ms + kept_ms)) where ended_at_ms + retention_ms + kept_ms is not null;
+create index if not exists "holdfast_saga_expiry" on "holdfast_saga" ((ended_at_ms + (case when cause is null then retention_ms
+  when failure_retention_ms is not null then failure_retention_ms
+  when retention_ms > 2592000000 then retention_ms else 2592000000 end) + kept_ms)) where ended_at_ms + (case when cause is null then retention_ms
+  when failure_retention_ms is not null then failure_retention_ms
+  when retention_ms > 2592000000 then retention_ms else 2592000000 end) + kept_ms is not null;
 --> statement-breakpoint
 create table if not exists "holdfast_saga_call" (
   incarnation integer not null,
@@ -441,8 +449,22 @@ create table if not exists "holdfast_saga_schedule" (
   saga_name text not null default '',
   runners text not null default '[]',
   run_id text,
-  requested_at_ms integer
-) without rowid;
+  requested_at_ms integer,
+  next_at_ms integer,
+  paused_by text,
+  is_declared smallint not null default 1,
+  saga_key text,
+  input text,
+  context text
+);
+--> statement-breakpoint
+create index if not exists "holdfast_saga_schedule_next" on "holdfast_saga_schedule" (saga_name, next_at_ms) where next_at_ms is not null and paused_by is null;
+--> statement-breakpoint
+create index if not exists "holdfast_saga_schedule_kind" on "holdfast_saga_schedule" (saga_name, name);
+--> statement-breakpoint
+create index if not exists "holdfast_saga_schedule_declared" on "holdfast_saga_schedule" (name) where is_declared = 1;
+--> statement-breakpoint
+create index if not exists "holdfast_saga_schedule_tick" on "holdfast_saga_schedule" (last_tick_ms);
 --> statement-breakpoint
 create table if not exists "holdfast_saga_runner" (
   name text not null,
