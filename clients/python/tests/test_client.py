@@ -69,7 +69,7 @@ def test_starts_signals_and_reads_a_saga(typescript):
         client.start_saga("echo", text * 5, id="b")
     with fails("SAGA_NOT_FOUND"):
         client.read_saga("b")
-    assert client.read_saga("a", wait_timeout_ms=20).state == "running"
+    assert client.read_saga("a", wait_timeout_ms=20).state in ("queued", "running", "waiting")
     with pytest.raises(SagaPendingError):
         client.result("a", wait_timeout_ms=20)
     assert client.signal_saga("a", "go", [1.5], signal_id="1")

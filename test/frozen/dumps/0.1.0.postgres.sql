@@ -379,8 +379,8 @@ begin
   end if;
   perform pg_advisory_xact_lock(lock_id);
   return array(
-    select flow_key from "holdfast"."holdfast_saga"
-    where name = saga_name and flow_key is not null and held_epoch is not null
+    select coalesce(saga_key, '') from "holdfast"."holdfast_saga" where state = 'running' and name = saga_name
+    union all select coalesce(saga_key, '') from "holdfast"."holdfast_saga" where held_epoch is not null and phase <> 'forward' and name = saga_name
   );
 end $$;
 CREATE FUNCTION holdfast.holdfast_start(name text, input jsonb DEFAULT NULL::jsonb, id text DEFAULT NULL::text, delay_ms bigint DEFAULT NULL::bigint, priority integer DEFAULT NULL::integer, timeout_ms bigint DEFAULT NULL::bigint, due_at timestamp with time zone DEFAULT NULL::timestamp with time zone) RETURNS text
@@ -704,57 +704,51 @@ CREATE TABLE holdfast.holdfast_saga (
     kind text,
     parent_id text,
     saga_key text,
-    flow_key text,
-    debounce_key text,
-    unique_key text,
-    former_key text,
+    dedup_key text,
     input_hash text,
     input text,
     context text,
+    dedup text,
     is_erased smallint DEFAULT 0 NOT NULL,
     events smallint DEFAULT 0 NOT NULL,
     begun smallint DEFAULT 0 NOT NULL,
-    is_burst_closed smallint DEFAULT 0 NOT NULL,
-    crashes integer DEFAULT 0 NOT NULL,
+    is_ready smallint DEFAULT 0 NOT NULL,
     cancel smallint DEFAULT 0 NOT NULL,
+    crashes integer DEFAULT 0 NOT NULL,
     interruptions integer DEFAULT 0 NOT NULL,
     interrupted_step text,
     mismatched_at_ms bigint,
     mismatched_by text,
     due_at_ms bigint,
+    parked_at_ms bigint,
+    claimed_at_ms bigint,
     epoch bigint DEFAULT 0 NOT NULL,
     holder text,
     held_epoch bigint,
     ended_at_ms bigint,
-    state text NOT NULL,
+    phase text NOT NULL,
+    waits_for text,
+    waits text,
     output text,
     reason text,
+    cause text,
     poll_at_ms bigint GENERATED ALWAYS AS (
 CASE
-    WHEN ((state <> ALL (ARRAY['running'::text, 'compensating'::text])) OR (held_epoch IS NOT NULL)) THEN NULL::bigint
+    WHEN ((phase <> ALL (ARRAY['forward'::text, 'compensating'::text])) OR (held_epoch IS NOT NULL)) THEN NULL::bigint
     WHEN (events > 0) THEN (0)::bigint
     ELSE due_at_ms
 END) STORED,
     urgency integer GENERATED ALWAYS AS ((((cancel * 10000) + (priority * 2)) + begun)) STORED,
-    cause text GENERATED ALWAYS AS (
+    state text GENERATED ALWAYS AS (
 CASE
-    WHEN (((state = 'stuck'::text) OR ((state = 'failed'::text) AND (parent_id IS NULL))) AND (reason ~~ '{"group":"%'::text)) THEN substr(reason, 11, 10)
-    ELSE NULL::text
-END) STORED,
-    status text GENERATED ALWAYS AS ((state ||
-CASE
-    WHEN (ended_at_ms IS NOT NULL) THEN ''::text
-    WHEN (state = 'stuck'::text) THEN '/operator'::text
-    WHEN (held_epoch IS NOT NULL) THEN '/step'::text
-    WHEN (mismatched_at_ms IS NOT NULL) THEN '/code'::text
-    WHEN (reason ~~ '%retry of %'::text) THEN '/retry'::text
-    WHEN (reason ~~ '%the reply to "%'::text) THEN '/reply'::text
-    WHEN (reason ~~ '%signal "%'::text) THEN '/signal'::text
-    WHEN (reason ~~ '%saga "%'::text) THEN '/child'::text
-    WHEN ((reason ~~ 'sleep "%'::text) OR (((begun + events) = 0) AND (due_at_ms > started_at_ms))) THEN '/timer'::text
-    WHEN (flow_key IS NOT NULL) THEN '/queue'::text
-    ELSE '/runner'::text
-END)) STORED
+    WHEN (phase <> 'forward'::text) THEN phase
+    WHEN (held_epoch IS NOT NULL) THEN 'running'::text
+    WHEN (events > 0) THEN 'queued'::text
+    WHEN (waits_for = 'retry'::text) THEN 'retrying'::text
+    WHEN (waits_for IS NOT NULL) THEN 'waiting'::text
+    WHEN ((begun = 0) AND (due_at_ms > started_at_ms)) THEN 'scheduled'::text
+    ELSE 'queued'::text
+END) STORED
 )
 WITH (fillfactor='50');
 CREATE TABLE holdfast.holdfast_saga_call (
@@ -782,7 +776,7 @@ CREATE TABLE holdfast.holdfast_saga_call (
 )
 WITH (fillfactor='50');
 CREATE TABLE holdfast.holdfast_saga_rate_window (
-    flow_key text NOT NULL,
+    rate_key text NOT NULL,
     window_at_ms bigint NOT NULL,
     window_ms bigint NOT NULL,
     used integer NOT NULL
@@ -806,7 +800,8 @@ CREATE TABLE holdfast.holdfast_saga_request (
 );
 CREATE TABLE holdfast.holdfast_saga_runner (
     name text NOT NULL,
-    owner text NOT NULL
+    owner text NOT NULL,
+    limits text DEFAULT '{}'::text NOT NULL
 );
 CREATE TABLE holdfast.holdfast_saga_schedule (
     name text NOT NULL,
@@ -880,233 +875,234 @@ INSERT INTO holdfast.holdfast_consumer VALUES
 	('tickets', 'kitchen', 'kitchen', 0, NULL, NULL),
 	('replies', 'sagas', 'sagas', 0, NULL, NULL);
 INSERT INTO holdfast.holdfast_dead_letter VALUES
-	('9b347a3f-e3e7-4722-b591-3c51232ae6c2', 'inbox/billing', 7, 1, 0, NULL, 0, 1798567463993, 1798567457066, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+	('df2b7a46-6400-47c9-b162-a3ecce08e93a', 'inbox/billing', 7, 1, 0, NULL, 0, 1798569343501, 1798569340335, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 INSERT INTO holdfast.holdfast_fence VALUES
-	('import', 1798567466074000, 'host:7289:8:669008ec-469c/1');
+	('import', 1798569346629000, 'host:14697:8:015e7671-9657/1');
 INSERT INTO holdfast.holdfast_heartbeat VALUES
-	('e360acf6-db4a-48a2-8af0-d066d1353d5d', 6, 1798567473749, 10000),
-	('606da2b0-3f92-4a8b-87fb-6ab3b250fa75', 5, 1798567478796, 10000);
+	('4ebebd34-79d5-4e9f-8706-b8e01cb69aad', 1, 1798569349355, 10000),
+	('5879373f-e615-4f19-9a13-74272019238b', 3, 1798569353929, 10000),
+	('878d8604-91aa-438a-bebd-74776eb3f2d9', 4, 1798569356972, 10000);
 INSERT INTO holdfast.holdfast_history VALUES
-	(1084, 29976124, 0, 0, 0);
+	(1115, 29976155, 0, 0, 0);
 INSERT INTO holdfast.holdfast_id_counter VALUES
 	('ids', 1, 4096);
 INSERT INTO holdfast.holdfast_idempotency_record VALUES
-	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798567456921, 315360000000),
-	('inbox/kitchen', 'cancelled~1cm0pexgbj/cook:do', 'tickets', 1, NULL, 1798567463481, 604800000),
-	('participant/messages', 'cancelled~1cm0pexgbj', '', 0, NULL, 1798567463501, 315360000000),
-	('participant/messages', 'cancelled~1cm0pexgbj', 'cook/do', 0, NULL, 1798567463501, 315360000000),
-	('inbox/billing', 'handled', 'orders', 1, NULL, 1798567463507, 315360000000),
-	('inbox/kitchen', 'asking~er7jmqppq/cook:do', 'tickets', 1, NULL, 1798567463541, 604800000),
-	('participant/messages', 'asking~er7jmqppq', '', 0, NULL, 1798567463601, 315360000000),
-	('participant/messages', 'asking~er7jmqppq', 'cook/do', 0, NULL, 1798567463601, 315360000000),
-	('inbox/billing', 'dead', 'orders', 1, NULL, 1798567463936, 315360000000);
+	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798569340251, 315360000000),
+	('inbox/billing', 'handled', 'orders', 1, NULL, 1798569343277, 315360000000),
+	('inbox/billing', 'dead', 'orders', 1, NULL, 1798569343422, 315360000000),
+	('inbox/kitchen', 'cancelled~179ourhsi8/cook:do', 'tickets', 1, NULL, 1798569343557, 604800000),
+	('participant/messages', 'cancelled~179ourhsi8', '', 0, NULL, 1798569343624, 315360000000),
+	('participant/messages', 'cancelled~179ourhsi8', 'cook/do', 0, NULL, 1798569343624, 315360000000),
+	('inbox/kitchen', 'asking~gna6znoaj/cook:do', 'tickets', 1, NULL, 1798569343920, 604800000),
+	('participant/messages', 'asking~gna6znoaj', '', 0, NULL, 1798569344068, 315360000000),
+	('participant/messages', 'asking~gna6znoaj', 'cook/do', 0, NULL, 1798569344068, 315360000000);
 INSERT INTO holdfast.holdfast_inbox_parked VALUES
-	('inbox/billing', 'orders', 1, 'key parked', 1798567460766001, 2, 1798567458010, 1798611499781, '1798567457080', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
-	('inbox/billing', 'orders', 1, 'key parked', 1798567460766002, 1, 1798567458010, 1798567464036, '1798567457109', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
+	('inbox/billing', 'orders', 1, 'key parked', 1798569341868001, 2, 1798569340995, 1798653870622, '1798569340350', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
+	('inbox/billing', 'orders', 1, 'key parked', 1798569341868002, 1, 1798569340995, 1798569343699, '1798569340354', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
 INSERT INTO holdfast.holdfast_inbox_session VALUES
-	('inbox/billing/orders', 0, 'host:7289:11:669008ec-469c'),
-	('inbox/billing/orders', 6, 'host:7289:11:669008ec-469c'),
-	('inbox/billing/orders', 7, 'host:7289:11:669008ec-469c'),
-	('inbox/billing/orders', 3, 'host:7289:11:669008ec-469c'),
-	('inbox/billing/orders', 2, 'host:7289:11:669008ec-469c'),
-	('inbox/billing/orders', 4, 'host:7289:11:669008ec-469c'),
-	('inbox/billing/orders', 1, 'host:7289:11:669008ec-469c'),
-	('inbox/billing/orders', 5, 'host:7289:11:669008ec-469c'),
-	('inbox/sagas/replies', 0, 'host:7289:13:669008ec-469c'),
-	('inbox/sagas/replies', 1, 'host:7289:13:669008ec-469c'),
-	('inbox/sagas/replies', 2, 'host:7289:13:669008ec-469c'),
-	('inbox/sagas/replies', 3, 'host:7289:13:669008ec-469c'),
-	('inbox/sagas/replies', 6, 'host:7289:13:669008ec-469c'),
-	('inbox/sagas/replies', 4, 'host:7289:13:669008ec-469c'),
-	('inbox/sagas/replies', 5, 'host:7289:13:669008ec-469c'),
-	('inbox/sagas/replies', 7, 'host:7289:13:669008ec-469c'),
-	('inbox/kitchen/tickets', 0, 'host:7289:12:669008ec-469c'),
-	('inbox/kitchen/tickets', 3, 'host:7289:12:669008ec-469c'),
-	('inbox/kitchen/tickets', 1, 'host:7289:12:669008ec-469c'),
-	('inbox/kitchen/tickets', 4, 'host:7289:12:669008ec-469c'),
-	('inbox/kitchen/tickets', 2, 'host:7289:12:669008ec-469c'),
-	('inbox/kitchen/tickets', 5, 'host:7289:12:669008ec-469c'),
-	('inbox/kitchen/tickets', 7, 'host:7289:12:669008ec-469c'),
-	('inbox/kitchen/tickets', 6, 'host:7289:12:669008ec-469c');
+	('inbox/billing/orders', 3, 'host:14697:11:015e7671-9657'),
+	('inbox/billing/orders', 4, 'host:14697:11:015e7671-9657'),
+	('inbox/billing/orders', 0, 'host:14697:11:015e7671-9657'),
+	('inbox/billing/orders', 2, 'host:14697:11:015e7671-9657'),
+	('inbox/billing/orders', 1, 'host:14697:11:015e7671-9657'),
+	('inbox/billing/orders', 5, 'host:14697:11:015e7671-9657'),
+	('inbox/billing/orders', 6, 'host:14697:11:015e7671-9657'),
+	('inbox/billing/orders', 7, 'host:14697:11:015e7671-9657'),
+	('inbox/kitchen/tickets', 0, 'host:14697:12:015e7671-9657'),
+	('inbox/kitchen/tickets', 1, 'host:14697:12:015e7671-9657'),
+	('inbox/kitchen/tickets', 4, 'host:14697:12:015e7671-9657'),
+	('inbox/kitchen/tickets', 3, 'host:14697:12:015e7671-9657'),
+	('inbox/kitchen/tickets', 2, 'host:14697:12:015e7671-9657'),
+	('inbox/kitchen/tickets', 6, 'host:14697:12:015e7671-9657'),
+	('inbox/kitchen/tickets', 7, 'host:14697:12:015e7671-9657'),
+	('inbox/sagas/replies', 1, 'host:14697:13:015e7671-9657'),
+	('inbox/kitchen/tickets', 5, 'host:14697:12:015e7671-9657'),
+	('inbox/sagas/replies', 0, 'host:14697:13:015e7671-9657'),
+	('inbox/sagas/replies', 2, 'host:14697:13:015e7671-9657'),
+	('inbox/sagas/replies', 5, 'host:14697:13:015e7671-9657'),
+	('inbox/sagas/replies', 3, 'host:14697:13:015e7671-9657'),
+	('inbox/sagas/replies', 4, 'host:14697:13:015e7671-9657'),
+	('inbox/sagas/replies', 6, 'host:14697:13:015e7671-9657'),
+	('inbox/sagas/replies', 7, 'host:14697:13:015e7671-9657');
 INSERT INTO holdfast.holdfast_lease VALUES
-	('drained', 'inbox/mail/orders', 'drain', 1, 1798567456361, 600000, NULL),
-	('drained', 'outbox/default', 'drain', 1, 1798567456361, 600000, NULL),
-	('inbox/mail/orders', '0', 'host:7289:2:669008ec-469c', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '1', 'host:7289:2:669008ec-469c', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '6', 'host:7289:2:669008ec-469c', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '2', 'host:7289:2:669008ec-469c', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '4', 'host:7289:2:669008ec-469c', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '3', 'host:7289:2:669008ec-469c', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '5', 'host:7289:2:669008ec-469c', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '7', 'host:7289:2:669008ec-469c', 1, 0, 10000, NULL),
-	('drained', 'inbox/billing/orders', 'drain', 1, 1798567464274, 600000, NULL),
-	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798567464274, 600000, NULL),
-	('drained', 'inbox/sagas/replies', 'drain', 1, 1798567464274, 600000, NULL),
-	('drained', 'saga/checkout', 'drain', 1, 1798567464274, 600000, NULL),
-	('drained', 'saga/child', 'drain', 1, 1798567464274, 600000, NULL),
-	('drained', 'saga/index', 'drain', 1, 1798567464274, 600000, NULL),
-	('drained', 'saga/report', 'drain', 1, 1798567464274, 600000, NULL),
-	('inbox/billing/orders', '0', 'host:7289:11:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
-	('inbox/billing/orders', '1', 'host:7289:11:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
-	('inbox/billing/orders', '2', 'host:7289:11:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
-	('inbox/kitchen/tickets', '0', 'host:7289:12:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
-	('inbox/kitchen/tickets', '1', 'host:7289:12:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
-	('inbox/kitchen/tickets', '2', 'host:7289:12:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
-	('inbox/kitchen/tickets', '3', 'host:7289:12:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
-	('inbox/kitchen/tickets', '4', 'host:7289:12:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
-	('inbox/kitchen/tickets', '5', 'host:7289:12:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
-	('inbox/kitchen/tickets', '6', 'host:7289:12:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
-	('inbox/kitchen/tickets', '7', 'host:7289:12:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
-	('inbox/billing/orders', '3', 'host:7289:11:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
-	('inbox/billing/orders', '4', 'host:7289:11:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
-	('inbox/billing/orders', '5', 'host:7289:11:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
-	('inbox/billing/orders', '6', 'host:7289:11:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
-	('inbox/billing/orders', '7', 'host:7289:11:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
-	('inbox/sagas/replies', '0', 'host:7289:13:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
-	('inbox/sagas/replies', '1', 'host:7289:13:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
-	('inbox/sagas/replies', '2', 'host:7289:13:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
-	('inbox/sagas/replies', '3', 'host:7289:13:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
-	('inbox/sagas/replies', '4', 'host:7289:13:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
-	('inbox/sagas/replies', '5', 'host:7289:13:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
-	('inbox/sagas/replies', '6', 'host:7289:13:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
-	('inbox/sagas/replies', '7', 'host:7289:13:669008ec-469c', 2, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
-	('saga-runners/members', 'host:7289:9:669008ec-469c', 'host:7289:9:669008ec-469c', 1, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
-	('drained', 'schedule/report', 'drain', 1, 1798567464274, 600000, NULL),
-	('outbox/default', 'mover', 'host:7289:10:669008ec-469c', 1, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
-	('outbox/default/members', 'host:7289:10:669008ec-469c', 'host:7289:10:669008ec-469c', 1, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
-	('inbox/billing/orders/members', 'host:7289:11:669008ec-469c', 'host:7289:11:669008ec-469c', 1, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
-	('inbox/sagas/replies/members', 'host:7289:13:669008ec-469c', 'host:7289:13:669008ec-469c', 1, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75'),
-	('inbox/kitchen/tickets/members', 'host:7289:12:669008ec-469c', 'host:7289:12:669008ec-469c', 1, 1798567478796, 10000, '606da2b0-3f92-4a8b-87fb-6ab3b250fa75');
+	('drained', 'inbox/mail/orders', 'drain', 1, 1798569340099, 600000, NULL),
+	('drained', 'outbox/default', 'drain', 1, 1798569340099, 600000, NULL),
+	('inbox/mail/orders', '0', 'host:14697:2:015e7671-9657', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '1', 'host:14697:2:015e7671-9657', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '2', 'host:14697:2:015e7671-9657', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '5', 'host:14697:2:015e7671-9657', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '3', 'host:14697:2:015e7671-9657', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '4', 'host:14697:2:015e7671-9657', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '6', 'host:14697:2:015e7671-9657', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '7', 'host:14697:2:015e7671-9657', 1, 0, 10000, NULL),
+	('inbox/billing/orders', '0', 'host:14697:11:015e7671-9657', 2, 1798569357119, 10000, NULL),
+	('inbox/billing/orders', '1', 'host:14697:11:015e7671-9657', 2, 1798569357119, 10000, NULL),
+	('inbox/kitchen/tickets', '0', 'host:14697:12:015e7671-9657', 2, 1798569357206, 10000, NULL),
+	('inbox/kitchen/tickets', '1', 'host:14697:12:015e7671-9657', 2, 1798569357206, 10000, NULL),
+	('inbox/kitchen/tickets', '2', 'host:14697:12:015e7671-9657', 2, 1798569357206, 10000, NULL),
+	('inbox/kitchen/tickets', '3', 'host:14697:12:015e7671-9657', 2, 1798569357206, 10000, NULL),
+	('drained', 'inbox/billing/orders', 'drain', 1, 1798569344640, 600000, NULL),
+	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798569344640, 600000, NULL),
+	('drained', 'inbox/sagas/replies', 'drain', 1, 1798569344640, 600000, NULL),
+	('drained', 'saga/checkout', 'drain', 1, 1798569344640, 600000, NULL),
+	('drained', 'saga/child', 'drain', 1, 1798569344640, 600000, NULL),
+	('drained', 'saga/index', 'drain', 1, 1798569344640, 600000, NULL),
+	('drained', 'saga/report', 'drain', 1, 1798569344640, 600000, NULL),
+	('inbox/kitchen/tickets', '4', 'host:14697:12:015e7671-9657', 2, 1798569357206, 10000, NULL),
+	('inbox/kitchen/tickets', '5', 'host:14697:12:015e7671-9657', 2, 1798569357207, 10000, NULL),
+	('inbox/kitchen/tickets', '6', 'host:14697:12:015e7671-9657', 2, 1798569357207, 10000, NULL),
+	('inbox/kitchen/tickets', '7', 'host:14697:12:015e7671-9657', 2, 1798569357207, 10000, NULL),
+	('inbox/sagas/replies', '0', 'host:14697:13:015e7671-9657', 2, 1798569357154, 10000, NULL),
+	('inbox/sagas/replies', '1', 'host:14697:13:015e7671-9657', 2, 1798569357154, 10000, NULL),
+	('inbox/sagas/replies', '2', 'host:14697:13:015e7671-9657', 2, 1798569357154, 10000, NULL),
+	('inbox/sagas/replies', '3', 'host:14697:13:015e7671-9657', 2, 1798569357154, 10000, NULL),
+	('inbox/sagas/replies', '4', 'host:14697:13:015e7671-9657', 2, 1798569357154, 10000, NULL),
+	('inbox/sagas/replies', '5', 'host:14697:13:015e7671-9657', 2, 1798569357154, 10000, NULL),
+	('inbox/sagas/replies', '6', 'host:14697:13:015e7671-9657', 2, 1798569357154, 10000, NULL),
+	('inbox/sagas/replies', '7', 'host:14697:13:015e7671-9657', 2, 1798569357154, 10000, NULL),
+	('inbox/billing/orders', '2', 'host:14697:11:015e7671-9657', 2, 1798569357119, 10000, NULL),
+	('inbox/billing/orders', '3', 'host:14697:11:015e7671-9657', 2, 1798569357119, 10000, NULL),
+	('inbox/billing/orders', '4', 'host:14697:11:015e7671-9657', 2, 1798569357119, 10000, NULL),
+	('inbox/billing/orders', '5', 'host:14697:11:015e7671-9657', 2, 1798569357119, 10000, NULL),
+	('inbox/billing/orders', '6', 'host:14697:11:015e7671-9657', 2, 1798569357119, 10000, NULL),
+	('inbox/billing/orders', '7', 'host:14697:11:015e7671-9657', 2, 1798569357119, 10000, NULL),
+	('drained', 'schedule/report', 'drain', 1, 1798569344641, 600000, NULL),
+	('saga-runners/members', 'host:14697:9:015e7671-9657', 'host:14697:9:015e7671-9657', 1, 1798569356970, 10000, NULL),
+	('outbox/default/members', 'host:14697:10:015e7671-9657', 'host:14697:10:015e7671-9657', 1, 1798569356989, 10000, NULL),
+	('outbox/default', 'mover', 'host:14697:10:015e7671-9657', 1, 1798569357199, 10000, NULL),
+	('inbox/billing/orders/members', 'host:14697:11:015e7671-9657', 'host:14697:11:015e7671-9657', 1, 1798569356992, 10000, NULL),
+	('inbox/sagas/replies/members', 'host:14697:13:015e7671-9657', 'host:14697:13:015e7671-9657', 1, 1798569357028, 10000, NULL),
+	('inbox/kitchen/tickets/members', 'host:14697:12:015e7671-9657', 'host:14697:12:015e7671-9657', 1, 1798569357031, 10000, NULL);
 INSERT INTO holdfast.holdfast_lock VALUES
-	('import', 1798567467904000, '[{"mode": "exclusive", "ageMs": 1830, "limit": 1, "behind": 1830000, "holder": "host:7289:8:669008ec-469c/1", "leftMs": 5000}]', 1798567467904);
+	('import', 1798569346629000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:14697:8:015e7671-9657/1", "leftMs": 5000}]', 1798569346629);
 INSERT INTO holdfast.holdfast_outbox VALUES
-	('replica', 6, 0, 7, 1798567468808, NULL, 'befd77a0-b26d-4d92-91e7-107899769b31', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2c2f99e73-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798567468638001]],"alive":[["berlin",1798567468638001,{"at":"01a2c2f99e73-0000-berlin","value":"soup"}]]}}', NULL),
-	('default', 9, 1, 8, 1798567468815, NULL, '7c032476-efe9-45aa-ba52-cbe16a8d2dce', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
+	('replica', 6, 0, 7, 1798569348006, NULL, 'db7f420e-968a-4921-85d8-15b2464cbbc9', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2c3164b33-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798569347888001]],"alive":[["berlin",1798569347888001,{"at":"01a2c3164b33-0000-berlin","value":"soup"}]]}}', NULL),
+	('default', 9, 1, 8, 1798569348007, NULL, '8502f877-97ae-40eb-940f-e55eb0c7e005', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_outbox_floor VALUES
-	('default', 4, '1798567452.86914 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
+	('default', 3, '1798569337.66758 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
 INSERT INTO holdfast.holdfast_outbox_later VALUES
-	(1, 'default', 13, 1798653857125, 1798567457125, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
+	(1, 'default', 13, 1798655740358, 1798569340358, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_queue_group VALUES
-	(54810981641834, 'orders', 'mail', 8),
-	(25292981736236, 'tickets', 'kitchen', 8),
-	(72533632097910, 'orders', 'billing', 8),
-	(1492301480859, 'replies', 'sagas', 8);
+	(51691855368724, 'orders', 'mail', 8),
+	(121515639395266, 'tickets', 'kitchen', 8),
+	(73389741947014, 'orders', 'billing', 8),
+	(73383370981971, 'replies', 'sagas', 8);
 INSERT INTO holdfast.holdfast_queue_head VALUES
 	(1, 6, NULL);
 INSERT INTO holdfast.holdfast_queue_message VALUES
-	(0, 1798567457061, 1798567458010, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
-	(1, 1798567457066, 1798567458010, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
-	(2, 1798567457080, 1798567458010, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
-	(3, 1798567457109, 1798567458010, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
-	(4, 1798567460986, 1798567461809, 11, 0, 'tickets', 'asking~er7jmqppq/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~er7jmqppq","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
-	(5, 1798567461629, 1798567461809, 15, 0, 'tickets', 'cancelled~1cm0pexgbj/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1cm0pexgbj","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+	(0, 1798569340309, 1798569340995, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
+	(1, 1798569340335, 1798569340995, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
+	(2, 1798569340350, 1798569340995, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
+	(3, 1798569340354, 1798569340995, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
+	(4, 1798569343402, 1798569343418, 15, 0, 'tickets', 'cancelled~179ourhsi8/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~179ourhsi8","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
+	(5, 1798569343631, 1798569343678, 11, 0, 'tickets', 'asking~gna6znoaj/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~gna6znoaj","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 INSERT INTO holdfast.holdfast_queue_pending VALUES
-	(54810981641834, 0, 1798567458010, 5),
-	(54810981641834, 1, 1798567458010, 7),
-	(54810981641834, 2, 1798567458010, 1),
-	(54810981641834, 3, 1798567458010, 1);
+	(51691855368724, 0, 1798569340995, 5),
+	(51691855368724, 1, 1798569340995, 7),
+	(51691855368724, 2, 1798569340995, 1),
+	(51691855368724, 3, 1798569340995, 1);
 INSERT INTO holdfast.holdfast_queue_topic VALUES
 	('tickets', 0, 0),
 	('orders', 0, 0),
 	('replies', 0, 0);
 INSERT INTO holdfast.holdfast_replica_change VALUES
-	(301, 1, 445172814272);
+	(301, 1, 50238310624);
 INSERT INTO holdfast.holdfast_replica_member VALUES
 	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_replica_record VALUES
-	('cart', 'ada', '[["berlin",1798567468638001]]', '[["berlin",1798567468638001,{"at":"01a2c2f99e73-0000-berlin","value":"soup"}]]', 0, 20686664205384, 46624661180864, 1798567468662, 0);
+	('cart', 'ada', '[["berlin",1798569347888001]]', '[["berlin",1798569347888001,{"at":"01a2c3164b33-0000-berlin","value":"soup"}]]', 0, 20686664205384, 37433633655008, 1798569347918, 0);
 INSERT INTO holdfast.holdfast_saga VALUES
-	(66366542061332, 1798567457551, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798653857551, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(152985998586574, 1798567457555, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, '25ba07c0-4641-4a3d-882d-16414c873615', 'index', NULL, NULL, 'page', '', 'page', NULL, NULL, 'hBSe1SrjMv-5LVbU', '"last"', NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798653857600, 0, NULL, NULL, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(209194353394515, 1798567457235, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798653859903, 1, 'host:7289:3:669008ec-469c', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(69802612744137, 1798567457286, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:7289:3:669008ec-469c', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(162141984540657, 1798567457277, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:7289:3:669008ec-469c', NULL, NULL, 'running', NULL, 'saga "parent/child"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(179129931565549, 1798567460147, NULL, 162141984540657, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, NULL, NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798653860726, 1, 'host:7289:3:669008ec-469c', NULL, NULL, 'running', NULL, 'sleep "wait"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(149565620872172, 1798567457351, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:7289:3:669008ec-469c', NULL, NULL, 'running', NULL, 'signal "approved"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(41627795666606, 1798567457367, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:7289:3:669008ec-469c', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(137138823897823, 1798567457413, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:7289:3:669008ec-469c', NULL, NULL, 'running', NULL, 'the reply to "cook"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(230989107143548, 1798567457157, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:7289:3:669008ec-469c', NULL, 1798567462322, 'completed', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(162675215269597, 1798567457524, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1, 'host:7289:3:669008ec-469c', NULL, NULL, 'stuck', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(255113693737970, 1798567457448, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798632546134, 2, 'host:7289:9:669008ec-469c', NULL, NULL, 'running', NULL, 'retry of do "charge"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(141063847923672, 1798567457504, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798618085595, 2, 'host:7289:9:669008ec-469c', NULL, NULL, 'compensating', NULL, 'retry of compensate "reserve"', DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(184300357886174, 1798567468398, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798567468398, 1, 'host:7289:9:669008ec-469c', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT),
-	(269044184955598, 1798567468730, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798567468730, 1, 'host:7289:9:669008ec-469c', 1, NULL, 'running', NULL, NULL, DEFAULT, DEFAULT, DEFAULT, DEFAULT);
+	(228652765040976, 1798569340522, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798655740522, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(66842233486922, 1798569340526, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, '02d2605e-fb91-4e51-8b12-351f26cb1292', 'index', NULL, NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798655740544, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(106824779192285, 1798569340454, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798569343189, 1798569342313, 1, 'host:14697:3:015e7671-9657', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(93389791645593, 1798569340401, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798655743122, 1798569343190, 1798569342313, 1, 'host:14697:3:015e7671-9657', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(122067106438544, 1798569340469, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798569343440, 1798569342313, 1, 'host:14697:3:015e7671-9657', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(42195465624859, 1798569340482, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798629312955, 1798569343362, 1798569342313, 1, 'host:14697:3:015e7671-9657', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(40638690066146, 1798569340458, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798569343561, 1798569342313, 1, 'host:14697:3:015e7671-9657', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(46962324805051, 1798569340464, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798569343561, 1798569342312, 1, 'host:14697:3:015e7671-9657', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(62672007421603, 1798569340444, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798569343561, 1798569342313, 1, 'host:14697:3:015e7671-9657', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(34711016256836, 1798569340387, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798569342313, 1, 'host:14697:3:015e7671-9657', NULL, 1798569343614, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(136231152177943, 1798569340517, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798569342313, 1, 'host:14697:3:015e7671-9657', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
+	(100221340409882, 1798569343264, NULL, 62672007421603, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798655743621, 1798569343656, 1798569343589, 1, 'host:14697:3:015e7671-9657', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(100126197828561, 1798569340496, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798618096827, 1798569343680, 1798569342313, 1, 'host:14697:3:015e7671-9657', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
+	(105940588310290, 1798569347810, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798569347810, NULL, 1798569347810, 1, 'host:14697:9:015e7671-9657', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(48069615186637, 1798569347954, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798569347954, NULL, 1798569347954, 1, 'host:14697:9:015e7671-9657', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
 INSERT INTO holdfast.holdfast_saga_call VALUES
-	(230989107143548, 1798567459023, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798567459286, NULL),
-	(209194353394515, 1798567459023, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798567459307, NULL),
-	(162141984540657, 1798567459023, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798567459338, NULL),
-	(69802612744137, 1798567459023, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798567459344, NULL),
-	(230989107143548, 1798567459503, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798567459903, NULL),
-	(209194353394515, 1798567459518, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798567459903, NULL),
-	(209194353394515, 1798567459904, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798653859903, 1798567459904, NULL),
-	(162141984540657, 1798567459759, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798567460039, NULL),
-	(69802612744137, 1798567459786, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798567460039, NULL),
-	(162141984540657, 1798567460081, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(149565620872172, 1798567459023, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798567460611, NULL),
-	(41627795666606, 1798567459023, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798567460632, NULL),
-	(179129931565549, 1798567460726, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798653860726, 1798567460726, NULL),
-	(137138823897823, 1798567459023, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798567460857, NULL),
-	(149565620872172, 1798567460783, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798567460895, NULL),
-	(41627795666606, 1798567460815, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798567460895, NULL),
-	(255113693737970, 1798567459023, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798567460858, NULL),
-	(41627795666606, 1798567460910, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL),
-	(255113693737970, 1798567460935, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798567461091}', 1798632546134, NULL, NULL),
-	(137138823897823, 1798567460934, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798567461118, NULL),
-	(137138823897823, 1798567461119, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL),
-	(162675215269597, 1798567459023, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798567461906, NULL),
-	(141063847923672, 1798567459023, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798567463006}', 1798618085595, 1798567461904, NULL),
-	(184300357886174, 1798567468398, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798567468495, NULL),
-	(184300357886174, 1798567468521, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(230989107143548, 1798567459904, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, 1798567462016, NULL),
-	(141063847923672, 1798567461966, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798567462240, NULL),
-	(162675215269597, 1798567461990, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798567462240, NULL),
-	(141063847923672, 1798567462242, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798567462242, NULL),
-	(162675215269597, 1798567462243, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798567462243, NULL);
+	(93389791645593, 1798569342406, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569342655, NULL),
+	(34711016256836, 1798569342406, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569342696, NULL),
+	(106824779192285, 1798569342406, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569342679, NULL),
+	(62672007421603, 1798569342406, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569342709, NULL),
+	(46962324805051, 1798569342406, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569342865, NULL),
+	(40638690066146, 1798569342406, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569342864, NULL),
+	(122067106438544, 1798569342406, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569342887, NULL),
+	(42195465624859, 1798569342406, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569342908, NULL),
+	(106824779192285, 1798569342747, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569343103, NULL),
+	(34711016256836, 1798569342758, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569343103, NULL),
+	(62672007421603, 1798569342761, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569343103, NULL),
+	(93389791645593, 1798569342785, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569343103, NULL),
+	(62672007421603, 1798569343122, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(93389791645593, 1798569343122, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798655743122, 1798569343122, NULL),
+	(40638690066146, 1798569343005, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569343399, NULL),
+	(46962324805051, 1798569343036, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569343399, NULL),
+	(46962324805051, 1798569343409, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL),
+	(34711016256836, 1798569343122, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, 1798569343490, NULL),
+	(42195465624859, 1798569343163, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798569343296}', 1798629312955, NULL, NULL),
+	(122067106438544, 1798569343141, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569343333, NULL),
+	(100126197828561, 1798569343479, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798569343479, NULL),
+	(136231152177943, 1798569343489, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798569343489, NULL),
+	(100126197828561, 1798569342406, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798569343643}', 1798618096827, 1798569343222, NULL),
+	(105940588310290, 1798569347810, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569347839, NULL),
+	(105940588310290, 1798569347842, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(136231152177943, 1798569342406, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569343227, NULL),
+	(122067106438544, 1798569343335, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL),
+	(100126197828561, 1798569343274, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569343473, NULL),
+	(136231152177943, 1798569343275, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569343473, NULL),
+	(100221340409882, 1798569343621, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798655743621, 1798569343621, NULL);
 INSERT INTO holdfast.holdfast_saga_runner VALUES
-	('checkout', ''),
-	('child', ''),
-	('index', ''),
-	('report', ''),
-	('checkout', 'host:7289:9:669008ec-469c'),
-	('child', 'host:7289:9:669008ec-469c'),
-	('index', 'host:7289:9:669008ec-469c'),
-	('report', 'host:7289:9:669008ec-469c');
+	('checkout', '', '{"concurrencyPerWorker":10}'),
+	('child', '', '{"concurrencyPerWorker":10}'),
+	('index', '', '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
+	('report', '', '{"concurrencyPerWorker":10}'),
+	('checkout', 'host:14697:9:015e7671-9657', '{"concurrencyPerWorker":10}'),
+	('child', 'host:14697:9:015e7671-9657', '{"concurrencyPerWorker":10}'),
+	('index', 'host:14697:9:015e7671-9657', '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
+	('report', 'host:14697:9:015e7671-9657', '{"concurrencyPerWorker":10}');
 INSERT INTO holdfast.holdfast_saga_schedule VALUES
-	('report', 1798567458816, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:7289:9:669008ec-469c","isFunction":true}]', NULL, NULL, 1798599600000, NULL, 1, NULL, NULL, NULL);
+	('report', 1798569342020, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:14697:9:015e7671-9657","isFunction":true}]', NULL, NULL, 1798599600000, NULL, 1, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_saga_signal VALUES
-	(1798567468761078, 'signalled', 149565620872172, 'checkout', 'approved', 'cd90c1ff-894e-403a-a697-bbed27ed2882', 'null', 1798567468761, NULL),
-	(1798567468781843, 'cancelled', 137138823897823, 'checkout', '/cancel', '467d4444-9e23-41a3-a158-b307c5c3ef59', NULL, 1798567468782, NULL);
+	(1798569347962079, 'signalled', 40638690066146, 'checkout', 'approved', '034126bf-745f-4ed9-bbfd-216ffda5c4d3', 'null', 1798569347962, NULL),
+	(1798569347987023, 'cancelled', 122067106438544, 'checkout', '/cancel', 'c7a9bec1-2b2c-4917-bbfc-aa6e41f3e2b3', NULL, 1798569347987, NULL);
 INSERT INTO holdfast.holdfast_schema VALUES
 	(1, 1, 1);
 INSERT INTO holdfast.holdfast_two_phase VALUES
-	('dc1848f39699a425bf96bb16', '23788104fdb1ae51', 'commit', '{"bank":"7724788367033171468/5"}', '168ecc9c-d04a-46f0-83b4-0eb53d2a0cf6', 1798567465298, 1798567465411, 1798567465700, NULL, 970, 315360000000),
-	('302c4671bac5e972c4f3bc51', '23788104fdb1ae51', 'commit', '{"bank":"7724788367033171468/5"}', '168ecc9c-d04a-46f0-83b4-0eb53d2a0cf6', 1798567465919, 1798567465959, NULL, NULL, 974, 315360000000);
+	('23c44e628710d88433490a09', 'a85509bd0fa3803a', 'commit', '{"bank":"7724796477263923691/5"}', '104ca54f-4bfd-44bf-acbf-2c40b834e4da', 1798569345348, 1798569345396, 1798569345586, NULL, 958, 315360000000),
+	('568d4f5480e8aabe682e4e78', 'a85509bd0fa3803a', 'commit', '{"bank":"7724796477263923691/5"}', '104ca54f-4bfd-44bf-acbf-2c40b834e4da', 1798569346071, 1798569346285, NULL, NULL, 962, 315360000000);
 INSERT INTO holdfast.holdfast_two_phase_log VALUES
-	('default', '23788104fdb1ae51', '{"shop":"7724788367033171468/5 12869143 7724788367033171468/5 12869143","bank":"7724788367033171468/5 12869143 7724788367033171468/5 12869143"}', 0);
+	('default', 'a85509bd0fa3803a', '{"shop":"7724796477263923691/5 37667580 7724796477263923691/5 37667580","bank":"7724796477263923691/5 37667580 7724796477263923691/5 37667580"}', 0);
 INSERT INTO holdfast.holdfast_two_phase_receipt VALUES
-	('23788104fdb1ae51', 'bank', 1798567465298, 'dc1848f39699a425bf96bb16');
+	('a85509bd0fa3803a', 'bank', 1798569345348, '23c44e628710d88433490a09');
 INSERT INTO public.effect VALUES
 	('request', ''),
-	('completed reserve', ''),
 	('sleeping reserve', ''),
+	('completed reserve', ''),
 	('parent reserve', ''),
 	('waiting reserve', ''),
-	('signalled reserve', ''),
 	('asking reserve', ''),
-	('retrying reserve', ''),
+	('signalled reserve', ''),
 	('cancelled reserve', ''),
+	('retrying reserve', ''),
 	('compensating reserve', ''),
 	('stuck reserve', ''),
-	('completed ship', ''),
-	('cancelled cook', '["replies","cancelled~1cm0pexgbj","cook"]'),
 	('billing handled', ''),
-	('asking cook', '["replies","asking~er7jmqppq","cook"]'),
+	('completed ship', ''),
+	('cancelled cook', '["replies","cancelled~179ourhsi8","cook"]'),
+	('asking cook', '["replies","asking~gna6znoaj","cook"]'),
 	('transfer finished credit', ''),
 	('transfer finished debit', ''),
 	('transfer decided credit', ''),
 	('crashed reserve', ''),
-	('given', '{"key":"893ec0ce-55d1-84aa-b539-e85fc5bf8ae1","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTY3NDY4NjM4MDAxXV0","id":"7825488622542424286","token":"1798567466074000"}');
-SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798567452885566, true);
+	('given', '{"key":"bd3a5329-f94b-87f4-8514-196807669cdf","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTY5MzQ3ODg4MDAxXV0","id":"7825488622542424286","token":"1798569346629000"}');
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798569337684003, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_later_id_seq', 1, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_sequence_seq', 8, true);
 ALTER TABLE ONLY holdfast.holdfast_audit
@@ -1174,7 +1170,7 @@ ALTER TABLE ONLY holdfast.holdfast_saga_call
 ALTER TABLE ONLY holdfast.holdfast_saga
     ADD CONSTRAINT holdfast_saga_pkey PRIMARY KEY (id);
 ALTER TABLE ONLY holdfast.holdfast_saga_rate_window
-    ADD CONSTRAINT holdfast_saga_rate_window_pkey PRIMARY KEY (flow_key);
+    ADD CONSTRAINT holdfast_saga_rate_window_pkey PRIMARY KEY (rate_key);
 ALTER TABLE ONLY holdfast.holdfast_saga_request
     ADD CONSTRAINT holdfast_saga_request_pkey PRIMARY KEY (request_id);
 ALTER TABLE ONLY holdfast.holdfast_saga_runner
@@ -1222,12 +1218,14 @@ CREATE UNIQUE INDEX holdfast_replica_member_self ON holdfast.holdfast_replica_me
 CREATE INDEX holdfast_replica_record_dead ON holdfast.holdfast_replica_record USING btree (((changed_at_ms + retention_ms))) WHERE (dead = 1);
 CREATE INDEX holdfast_replica_record_hash ON holdfast.holdfast_replica_record USING btree (key_hash, digest);
 CREATE INDEX holdfast_saga_cause ON holdfast.holdfast_saga USING btree (name, cause, started_at_ms, id) WHERE (cause IS NOT NULL);
-CREATE INDEX holdfast_saga_deadline ON holdfast.holdfast_saga USING btree (name, deadline_at_ms) WHERE ((deadline_at_ms IS NOT NULL) AND (poll_at_ms IS NOT NULL) AND (cancel = 0));
-CREATE UNIQUE INDEX holdfast_saga_debounce ON holdfast.holdfast_saga USING btree (name, debounce_key, (
+CREATE INDEX holdfast_saga_deadline ON holdfast.holdfast_saga USING btree (name, deadline_at_ms) WHERE ((deadline_at_ms IS NOT NULL) AND (poll_at_ms IS NOT NULL) AND (cancel = 0) AND ((begun = 1) OR (COALESCE(dedup, 'unique'::text) = 'unique'::text)));
+CREATE UNIQUE INDEX holdfast_saga_dedup ON holdfast.holdfast_saga USING btree (name, dedup_key, (
 CASE
-    WHEN ((begun + is_burst_closed) = 0) THEN 0
+    WHEN (dedup = 'unique'::text) THEN 0
+    WHEN ((dedup = 'debounce'::text) AND (begun = 0)) THEN 1
     ELSE NULL::integer
-END)) WHERE ((debounce_key IS NOT NULL) AND (ended_at_ms IS NULL));
+END)) WHERE ((dedup IS NOT NULL) AND (ended_at_ms IS NULL));
+CREATE INDEX holdfast_saga_dedup_key ON holdfast.holdfast_saga USING btree (dedup_key, started_at_ms, id) WHERE (dedup_key > ''::text);
 CREATE INDEX holdfast_saga_ended ON holdfast.holdfast_saga USING btree (ended_at_ms) WHERE (ended_at_ms IS NOT NULL);
 CREATE INDEX holdfast_saga_expiry ON holdfast.holdfast_saga USING btree ((((ended_at_ms +
 CASE
@@ -1242,13 +1240,14 @@ CASE
     WHEN (retention_ms > '2592000000'::bigint) THEN retention_ms
     ELSE '2592000000'::bigint
 END) + kept_ms) IS NOT NULL);
-CREATE INDEX holdfast_saga_flow_key ON holdfast.holdfast_saga USING btree (name, flow_key) WHERE ((flow_key IS NOT NULL) AND (held_epoch IS NOT NULL));
+CREATE INDEX holdfast_saga_held ON holdfast.holdfast_saga USING btree (name) WHERE ((held_epoch IS NOT NULL) AND (phase <> 'forward'::text));
 CREATE INDEX holdfast_saga_interrupted ON holdfast.holdfast_saga USING btree (name) WHERE (interruptions >= 3);
-CREATE INDEX holdfast_saga_key ON holdfast.holdfast_saga USING btree (saga_key, started_at_ms, id) WHERE (saga_key IS NOT NULL);
-CREATE INDEX holdfast_saga_limited ON holdfast.holdfast_saga USING btree (name, urgency, flow_key, poll_at_ms, place) WHERE ((poll_at_ms IS NOT NULL) AND (flow_key IS NOT NULL));
-CREATE INDEX holdfast_saga_outlasted ON holdfast.holdfast_saga USING btree (name) WHERE ((held_epoch IS NOT NULL) AND (ended_at_ms IS NOT NULL));
+CREATE INDEX holdfast_saga_key ON holdfast.holdfast_saga USING btree (saga_key, started_at_ms, id) WHERE (saga_key > ''::text);
+CREATE INDEX holdfast_saga_mismatched ON holdfast.holdfast_saga USING btree (name) WHERE (mismatched_at_ms IS NOT NULL);
+CREATE INDEX holdfast_saga_parked ON holdfast.holdfast_saga USING btree (parked_at_ms) WHERE (parked_at_ms IS NOT NULL);
 CREATE INDEX holdfast_saga_poll ON holdfast.holdfast_saga USING btree (name, poll_at_ms) WHERE ((poll_at_ms IS NOT NULL) AND (urgency >= 0));
 CREATE INDEX holdfast_saga_rate_window_expiry ON holdfast.holdfast_saga_rate_window USING btree (((window_at_ms + window_ms)));
+CREATE INDEX holdfast_saga_ready ON holdfast.holdfast_saga USING btree (name, urgency, saga_key, poll_at_ms, place) WHERE ((poll_at_ms IS NOT NULL) AND (saga_key IS NOT NULL) AND (is_ready = 1));
 CREATE INDEX holdfast_saga_request_id ON holdfast.holdfast_saga_request USING btree (COALESCE(id, request_id));
 CREATE INDEX holdfast_saga_request_order ON holdfast.holdfast_saga_request USING btree (name, number);
 CREATE INDEX holdfast_saga_runner_owner ON holdfast.holdfast_saga_runner USING btree (owner);
@@ -1258,21 +1257,22 @@ CREATE INDEX holdfast_saga_schedule_next ON holdfast.holdfast_saga_schedule USIN
 CREATE INDEX holdfast_saga_schedule_tick ON holdfast.holdfast_saga_schedule USING btree (last_tick_ms);
 CREATE INDEX holdfast_saga_signal_order ON holdfast.holdfast_saga_signal USING btree (incarnation, number);
 CREATE INDEX holdfast_saga_signal_unread ON holdfast.holdfast_saga_signal USING btree (unread_in, number) WHERE (unread_in IS NOT NULL);
-CREATE INDEX holdfast_saga_status ON holdfast.holdfast_saga USING btree (status, name, started_at_ms, id) WHERE (status IS NOT NULL);
-CREATE UNIQUE INDEX holdfast_saga_unique ON holdfast.holdfast_saga USING btree (name, unique_key) WHERE ((unique_key IS NOT NULL) AND (ended_at_ms IS NULL));
+CREATE INDEX holdfast_saga_state ON holdfast.holdfast_saga USING btree (state, name, started_at_ms, id) WHERE (state IS NOT NULL);
+CREATE INDEX holdfast_saga_timed ON holdfast.holdfast_saga USING btree (state, name, poll_at_ms) WHERE (state = ANY (ARRAY['scheduled'::text, 'waiting'::text]));
+CREATE INDEX holdfast_saga_unready ON holdfast.holdfast_saga USING btree (name, poll_at_ms) WHERE ((poll_at_ms IS NOT NULL) AND (saga_key IS NOT NULL) AND (is_ready = 0));
 CREATE INDEX holdfast_saga_urgency ON holdfast.holdfast_saga USING btree (name, urgency, poll_at_ms, place) WHERE ((poll_at_ms IS NOT NULL) AND (priority >= 0));
 CREATE INDEX holdfast_two_phase_expiry ON holdfast.holdfast_two_phase USING btree (((begun_at_ms + retention_ms))) WHERE ((decision = 'abort'::text) AND (finished_at_ms IS NOT NULL));
 CREATE INDEX holdfast_two_phase_finished ON holdfast.holdfast_two_phase USING btree (log, decision, begun_at_ms, id) WHERE (finished_at_ms IS NOT NULL);
 CREATE INDEX holdfast_two_phase_open ON holdfast.holdfast_two_phase USING btree (log, begun_at_ms, id) WHERE (finished_at_ms IS NULL);
 CREATE TRIGGER holdfast_count AFTER INSERT OR DELETE OR UPDATE ON holdfast.holdfast_replica_record FOR EACH ROW EXECUTE FUNCTION holdfast.holdfast_replica_count();
 CREATE TRIGGER holdfast_count_all AFTER TRUNCATE ON holdfast.holdfast_replica_record FOR EACH STATEMENT EXECUTE FUNCTION holdfast.holdfast_replica_count();
-UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7724788367033171468/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
+UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7724796477263923691/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
 COMMIT;
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer decided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(23788104fdb1ae51,bank,1798567465919,302c4671bac5e972c4f3bc51)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:23788104fdb1ae51:302c4671bac5e972c4f3bc51:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(a85509bd0fa3803a,bank,1798569346071,568d4f5480e8aabe682e4e78)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:a85509bd0fa3803a:568d4f5480e8aabe682e4e78:bank';
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer undecided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(23788104fdb1ae51,bank,1798567465952,4619478f9c74b254da840233)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:23788104fdb1ae51:4619478f9c74b254da840233:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(a85509bd0fa3803a,bank,1798569346368,a0144eddb024250b3a47735a)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:a85509bd0fa3803a:a0144eddb024250b3a47735a:bank';

@@ -12,53 +12,53 @@ CREATE TABLE IF NOT EXISTS "holdfast_lease" (
   heartbeat text,
   primary key (scope, name)
 ) without rowid;
-INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798567474012,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798567474012,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798567472270,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798567474012,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798567472270,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/checkout','drain',1,1798567474012,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/child','drain',1,1798567474012,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/index','drain',1,1798567474012,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/report','drain',1,1798567474012,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798567474012,600000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:7289:24:669008ec-469c',2,1798567484610,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:7289:24:669008ec-469c',2,1798567484610,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:7289:24:669008ec-469c',2,1798567484610,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:7289:24:669008ec-469c',2,1798567484610,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:7289:24:669008ec-469c',2,1798567484610,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:7289:24:669008ec-469c',2,1798567484610,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:7289:24:669008ec-469c',2,1798567484610,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:7289:24:669008ec-469c',2,1798567484610,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:7289:24:669008ec-469c','host:7289:24:669008ec-469c',1,1798567484587,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:7289:25:669008ec-469c',2,1798567484612,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:7289:25:669008ec-469c',2,1798567484612,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:7289:25:669008ec-469c',2,1798567484612,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:7289:25:669008ec-469c',2,1798567484612,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:7289:25:669008ec-469c',2,1798567484612,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:7289:25:669008ec-469c',2,1798567484612,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:7289:25:669008ec-469c',2,1798567484612,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:7289:25:669008ec-469c',2,1798567484612,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:7289:25:669008ec-469c','host:7289:25:669008ec-469c',1,1798567484588,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:7289:15:669008ec-469c',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:7289:15:669008ec-469c',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:7289:15:669008ec-469c',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:7289:15:669008ec-469c',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:7289:15:669008ec-469c',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:7289:15:669008ec-469c',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:7289:15:669008ec-469c',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:7289:15:669008ec-469c',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:7289:26:669008ec-469c',2,1798567484638,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:7289:26:669008ec-469c',2,1798567484638,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:7289:26:669008ec-469c',2,1798567484638,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:7289:26:669008ec-469c',2,1798567484638,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:7289:26:669008ec-469c',2,1798567484638,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:7289:26:669008ec-469c',2,1798567484638,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:7289:26:669008ec-469c',2,1798567484638,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:7289:26:669008ec-469c',2,1798567484638,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:7289:26:669008ec-469c','host:7289:26:669008ec-469c',1,1798567484589,10000,NULL);
-INSERT INTO holdfast_lease VALUES('outbox/default/members','host:7289:23:669008ec-469c','host:7289:23:669008ec-469c',1,1798567484571,10000,NULL);
-INSERT INTO holdfast_lease VALUES('saga-runners/members','host:7289:22:669008ec-469c','host:7289:22:669008ec-469c',1,1798567484573,10000,'b6d63979-a370-4d62-bdb5-197f30b3b825');
+INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798569351142,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798569351142,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798569350833,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798569351142,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798569350833,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/checkout','drain',1,1798569351142,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/child','drain',1,1798569351142,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/index','drain',1,1798569351142,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/report','drain',1,1798569351142,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798569351142,600000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:14697:24:015e7671-9657',2,1798569361245,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:14697:24:015e7671-9657',2,1798569361245,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:14697:24:015e7671-9657',2,1798569361245,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:14697:24:015e7671-9657',2,1798569361245,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:14697:24:015e7671-9657',2,1798569361245,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:14697:24:015e7671-9657',2,1798569361245,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:14697:24:015e7671-9657',2,1798569361245,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:14697:24:015e7671-9657',2,1798569361245,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:14697:24:015e7671-9657','host:14697:24:015e7671-9657',1,1798569361215,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:14697:25:015e7671-9657',2,1798569361247,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:14697:25:015e7671-9657',2,1798569361247,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:14697:25:015e7671-9657',2,1798569361247,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:14697:25:015e7671-9657',2,1798569361247,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:14697:25:015e7671-9657',2,1798569361247,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:14697:25:015e7671-9657',2,1798569361247,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:14697:25:015e7671-9657',2,1798569361247,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:14697:25:015e7671-9657',2,1798569361247,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:14697:25:015e7671-9657','host:14697:25:015e7671-9657',1,1798569361217,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:14697:15:015e7671-9657',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:14697:15:015e7671-9657',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:14697:15:015e7671-9657',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:14697:15:015e7671-9657',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:14697:15:015e7671-9657',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:14697:15:015e7671-9657',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:14697:15:015e7671-9657',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:14697:15:015e7671-9657',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:14697:26:015e7671-9657',2,1798569361260,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:14697:26:015e7671-9657',2,1798569361260,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:14697:26:015e7671-9657',2,1798569361260,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:14697:26:015e7671-9657',2,1798569361260,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:14697:26:015e7671-9657',2,1798569361260,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:14697:26:015e7671-9657',2,1798569361260,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:14697:26:015e7671-9657',2,1798569361260,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:14697:26:015e7671-9657',2,1798569361260,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:14697:26:015e7671-9657','host:14697:26:015e7671-9657',1,1798569361224,10000,NULL);
+INSERT INTO holdfast_lease VALUES('outbox/default/members','host:14697:23:015e7671-9657','host:14697:23:015e7671-9657',1,1798569361208,10000,NULL);
+INSERT INTO holdfast_lease VALUES('saga-runners/members','host:14697:22:015e7671-9657','host:14697:22:015e7671-9657',1,1798569361209,10000,'078d2f3c-2462-41fa-b458-f72874f0f5f6');
 CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   id text not null,
   beat integer not null,
@@ -66,9 +66,9 @@ CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   ttl_ms integer not null,
   primary key (id, beat)
 );
-INSERT INTO holdfast_heartbeat VALUES('0bb0b210-fdf9-4597-8797-b9dcf2cb584e',1,1798567482022,10000);
-INSERT INTO holdfast_heartbeat VALUES('469eb874-7976-4808-ab07-1a1f002e78dd',4,1798567482843,10000);
-INSERT INTO holdfast_heartbeat VALUES('b6d63979-a370-4d62-bdb5-197f30b3b825',4,1798567484573,10000);
+INSERT INTO holdfast_heartbeat VALUES('b9846ce6-9821-4e10-b5da-433367b58ecd',1,1798569360745,10000);
+INSERT INTO holdfast_heartbeat VALUES('e4671569-3f86-4921-a456-64baefad09f0',4,1798569360961,10000);
+INSERT INTO holdfast_heartbeat VALUES('078d2f3c-2462-41fa-b458-f72874f0f5f6',4,1798569361209,10000);
 CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   scope text not null,
   id text not null,
@@ -79,21 +79,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   retention_ms integer not null default 604800000,
   primary key (scope, id, phase)
 ) without rowid;
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798567473522,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798567473485,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~a57fj3vfm/cook:do','tickets',1,NULL,1798567473775,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~1kdd1yt0yt/cook:do','tickets',1,NULL,1798567473776,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798567472410,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~a57fj3vfm','',0,NULL,1798567473775,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~a57fj3vfm','cook/do',0,NULL,1798567473775,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1kdd1yt0yt','',0,NULL,1798567473776,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1kdd1yt0yt','cook/do',0,NULL,1798567473776,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798569351047,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798569351045,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~3vrd3nknm/cook:do','tickets',1,NULL,1798569351076,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~2mi1sn3dhy/cook:do','tickets',1,NULL,1798569351078,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798569350859,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~3vrd3nknm','',0,NULL,1798569351077,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~3vrd3nknm','cook/do',0,NULL,1798569351077,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~2mi1sn3dhy','',0,NULL,1798569351079,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~2mi1sn3dhy','cook/do',0,NULL,1798569351079,315360000000);
 CREATE TABLE IF NOT EXISTS "holdfast_fence" (
   resource text primary key,
   token integer not null,
   holder text not null
 ) without rowid;
-INSERT INTO holdfast_fence VALUES('import',1798567474327000,'host:7289:21:669008ec-469c/1');
+INSERT INTO holdfast_fence VALUES('import',1798569351171000,'host:14697:21:015e7671-9657/1');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   sequence integer primary key autoincrement,
   name text not null,
@@ -107,8 +107,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798567475160,NULL,'1ebb8d3c-6e7a-4b85-aa32-1848050ebf82','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2c2f9b7ab-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798567475114001]],"alive":[["berlin",1798567475114001,{"at":"01a2c2f9b7ab-0000-berlin","value":"soup"}]]}}',NULL);
-INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798567475183,NULL,'c30beb38-8a8d-431d-97b5-1dd3cfc265d2','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798569351330,NULL,'1c9bcba0-ca94-48ec-9940-a58f9519c95d','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2c3165897-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798569351319001]],"alive":[["berlin",1798569351319001,{"at":"01a2c3165897-0000-berlin","value":"soup"}]]}}',NULL);
+INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798569351332,NULL,'b2cd9049-5582-4eaf-97e1-141f6753833c','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   id integer primary key autoincrement,
   name text not null,
@@ -121,7 +121,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798653872438,1798567472438,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798655750873,1798569350873,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_parked" (
   name text not null,
   partition_no integer not null,
@@ -163,7 +163,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_dead_letter" (
   cause text not null default '',
   error text
 );
-INSERT INTO holdfast_dead_letter VALUES('974fe552-4773-4b62-bf4b-8f56fa25d6de','inbox/billing',7,1,0,NULL,0,1798567473522,1798567472427,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+INSERT INTO holdfast_dead_letter VALUES('461bd854-44fa-47ff-acb7-c3a2ddb7358b','inbox/billing',7,1,0,NULL,0,1798569351047,1798569350864,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_attempt" (
   scope text not null,
   id text not null,
@@ -178,30 +178,30 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_session" (
   owner text not null,
   primary key (scope, partition_no)
 );
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:7289:24:669008ec-469c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:7289:24:669008ec-469c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:7289:24:669008ec-469c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:7289:24:669008ec-469c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:7289:24:669008ec-469c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:7289:24:669008ec-469c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:7289:24:669008ec-469c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:7289:24:669008ec-469c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:7289:25:669008ec-469c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:7289:25:669008ec-469c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:7289:25:669008ec-469c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:7289:25:669008ec-469c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:7289:25:669008ec-469c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:7289:25:669008ec-469c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:7289:25:669008ec-469c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:7289:25:669008ec-469c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:7289:26:669008ec-469c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:7289:26:669008ec-469c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:7289:26:669008ec-469c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:7289:26:669008ec-469c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:7289:26:669008ec-469c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:7289:26:669008ec-469c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:7289:26:669008ec-469c');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:7289:26:669008ec-469c');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:14697:24:015e7671-9657');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:14697:24:015e7671-9657');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:14697:24:015e7671-9657');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:14697:24:015e7671-9657');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:14697:24:015e7671-9657');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:14697:24:015e7671-9657');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:14697:24:015e7671-9657');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:14697:24:015e7671-9657');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:14697:25:015e7671-9657');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:14697:25:015e7671-9657');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:14697:25:015e7671-9657');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:14697:25:015e7671-9657');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:14697:25:015e7671-9657');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:14697:25:015e7671-9657');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:14697:25:015e7671-9657');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:14697:25:015e7671-9657');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:14697:26:015e7671-9657');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:14697:26:015e7671-9657');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:14697:26:015e7671-9657');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:14697:26:015e7671-9657');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:14697:26:015e7671-9657');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:14697:26:015e7671-9657');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:14697:26:015e7671-9657');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:14697:26:015e7671-9657');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   scope text not null,
   topic text not null,
@@ -220,8 +220,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   request text,
   primary key (message_id, scope, topic)
 );
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798567473098001,2,1798567473068,1798622273392,'1798567472428','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798567473098002,1,1798567473068,1798567473486,'1798567472429','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798569350990001,2,1798569350983,1798622789478,'1798569350865','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798569350990002,1,1798569350983,1798569351045,'1798569350872','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_head" (
   id integer primary key,
   next_offset integer not null default 0,
@@ -243,10 +243,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_group" (
   partitions integer not null,
   unique (topic, group_name)
 );
-INSERT INTO holdfast_queue_group VALUES(11831738329222,'replies','sagas',8);
-INSERT INTO holdfast_queue_group VALUES(69070416632210,'tickets','kitchen',8);
-INSERT INTO holdfast_queue_group VALUES(102867398858561,'orders','mail',8);
-INSERT INTO holdfast_queue_group VALUES(125821830030032,'orders','billing',8);
+INSERT INTO holdfast_queue_group VALUES(33541179499644,'orders','billing',8);
+INSERT INTO holdfast_queue_group VALUES(93079326841861,'replies','sagas',8);
+INSERT INTO holdfast_queue_group VALUES(99862826470030,'tickets','kitchen',8);
+INSERT INTO holdfast_queue_group VALUES(108174769294467,'orders','mail',8);
 CREATE TABLE IF NOT EXISTS "holdfast_consumer" (
   topic text not null,
   name text not null,
@@ -273,12 +273,12 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_message" (
   headers text,
   primary key (topic, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_message VALUES(0,1798567472413,1798567473068,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(1,1798567472427,1798567473068,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(2,1798567472428,1798567473068,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(3,1798567472429,1798567473068,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(4,1798567473663,1798567473750,11,0,'tickets','asking~a57fj3vfm/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~a57fj3vfm","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
-INSERT INTO holdfast_queue_message VALUES(5,1798567473663,1798567473750,15,0,'tickets','cancelled~1kdd1yt0yt/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1kdd1yt0yt","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(0,1798569350864,1798569350983,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(1,1798569350864,1798569350983,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(2,1798569350865,1798569350983,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(3,1798569350872,1798569350983,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(4,1798569351059,1798569351073,11,0,'tickets','asking~3vrd3nknm/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~3vrd3nknm","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(5,1798569351059,1798569351073,15,0,'tickets','cancelled~2mi1sn3dhy/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~2mi1sn3dhy","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   group_id integer not null,
   log_offset integer not null,
@@ -286,10 +286,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   partition_no integer not null,
   primary key (group_id, partition_no, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_pending VALUES(102867398858561,2,1798567473068,1);
-INSERT INTO holdfast_queue_pending VALUES(102867398858561,3,1798567473068,1);
-INSERT INTO holdfast_queue_pending VALUES(102867398858561,0,1798567473068,5);
-INSERT INTO holdfast_queue_pending VALUES(102867398858561,1,1798567473068,7);
+INSERT INTO holdfast_queue_pending VALUES(108174769294467,2,1798569350983,1);
+INSERT INTO holdfast_queue_pending VALUES(108174769294467,3,1798569350983,1);
+INSERT INTO holdfast_queue_pending VALUES(108174769294467,0,1798569350983,5);
+INSERT INTO holdfast_queue_pending VALUES(108174769294467,1,1798569350983,7);
 CREATE TABLE IF NOT EXISTS "holdfast_two_phase_log" (
   name text primary key,
   id text not null,
@@ -328,7 +328,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_lock" (
   entries text not null,
   changed_ms integer not null
 ) without rowid;
-INSERT INTO holdfast_lock VALUES('import',1798567474327000,'[{"holder":"host:7289:21:669008ec-469c/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798567474327);
+INSERT INTO holdfast_lock VALUES('import',1798569351171000,'[{"holder":"host:14697:21:015e7671-9657/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798569351171);
 CREATE TABLE IF NOT EXISTS "holdfast_id_counter" (
   name text not null,
   instance integer not null,
@@ -352,67 +352,63 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga" (
   kind text,
   parent_id text,
   saga_key text,
-  flow_key text,
-  debounce_key text,
-  unique_key text,
-  former_key text,
+  dedup_key text,
   input_hash text,
   input text,
   context text,
+  dedup text,
   is_erased smallint not null default 0,
   events smallint not null default 0,
   begun smallint not null default 0,
-  is_burst_closed smallint not null default 0,
-  crashes integer not null default 0,
+  is_ready smallint not null default 0,
   cancel smallint not null default 0,
+  crashes integer not null default 0,
   interruptions integer not null default 0,
   interrupted_step text,
   mismatched_at_ms integer,
   mismatched_by text,
   due_at_ms integer,
+  parked_at_ms integer,
+  claimed_at_ms integer,
   epoch integer not null default 0,
   holder text,
   held_epoch integer,
   ended_at_ms integer,
-  state text not null,
+  phase text not null,
+  waits_for text,
+  waits text,
   output text,
   reason text,
+  cause text,
   poll_at_ms integer generated always as (case
-    when state not in ('running', 'compensating') or held_epoch is not null then null
+    when phase not in ('forward', 'compensating') or held_epoch is not null then null
     when events > 0 then 0
     else due_at_ms end) virtual,
   urgency integer generated always as (cancel * 10000 + priority * 2 + begun) stored,
-  cause text generated always as (case
-    when (state = 'stuck' or (state = 'failed' and parent_id is null)) and reason like '{"group":"%'
-    then substr(reason, 11, 10) end) stored,
-  status text generated always as (state || case
-    when ended_at_ms is not null then ''
-    when state = 'stuck' then '/operator'
-    when held_epoch is not null then '/step'
-    when mismatched_at_ms is not null then '/code'
-    when reason like '%retry of %' then '/retry'
-    when reason like '%the reply to "%' then '/reply'
-    when reason like '%signal "%' then '/signal'
-    when reason like '%saga "%' then '/child'
-    when reason like 'sleep "%' or (begun + events = 0 and due_at_ms > started_at_ms) then '/timer'
-    when flow_key is not null then '/queue'
-    else '/runner' end) stored
+  state text generated always as (case
+    when phase <> 'forward' then phase
+    when held_epoch is not null then 'running'
+    when events > 0 then 'queued'
+    when waits_for = 'retry' then 'retrying'
+    when waits_for is not null then 'waiting'
+    when begun = 0 and due_at_ms > started_at_ms then 'scheduled'
+    else 'queued' end) stored
 );
-INSERT INTO holdfast_saga VALUES(258834997396397,1798567472441,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:7289:16:669008ec-469c',NULL,1798567473718,'completed','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL);
-INSERT INTO holdfast_saga VALUES(155511005558146,1798567472459,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798653873571,1,'host:7289:16:669008ec-469c',NULL,NULL,'running',NULL,'sleep "wait"');
-INSERT INTO holdfast_saga VALUES(33862635732247,1798567472459,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:7289:16:669008ec-469c',NULL,NULL,'running',NULL,'saga "parent/child"');
-INSERT INTO holdfast_saga VALUES(244173096182465,1798567472461,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:7289:16:669008ec-469c',NULL,NULL,'running',NULL,'signal "approved"');
-INSERT INTO holdfast_saga VALUES(205116510074791,1798567472475,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:7289:16:669008ec-469c',NULL,NULL,'running',NULL,'signal "approved"');
-INSERT INTO holdfast_saga VALUES(28619096457442,1798567472476,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:7289:16:669008ec-469c',NULL,NULL,'running',NULL,'the reply to "cook"');
-INSERT INTO holdfast_saga VALUES(159029306048549,1798567472477,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:7289:16:669008ec-469c',NULL,NULL,'running',NULL,'the reply to "cook"');
-INSERT INTO holdfast_saga VALUES(158497805006335,1798567472493,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798567474638,2,'host:7289:22:669008ec-469c',1,NULL,'running',NULL,'retry of do "charge"');
-INSERT INTO holdfast_saga VALUES(83589754982141,1798567472495,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798567474638,2,'host:7289:22:669008ec-469c',1,NULL,'compensating',NULL,'retry of compensate "reserve"');
-INSERT INTO holdfast_saga VALUES(262179152518872,1798567472496,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1,'host:7289:16:669008ec-469c',NULL,NULL,'stuck',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}');
-INSERT INTO holdfast_saga VALUES(59338282881527,1798567472497,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798653872497,0,NULL,NULL,NULL,'running',NULL,NULL);
-INSERT INTO holdfast_saga VALUES(268314780262140,1798567472523,NULL,NULL,NULL,2592000000,NULL,0,0,0,'b148da0c-b0d8-4891-98df-8cc2acff3b2d','index',NULL,NULL,'page','','page',NULL,NULL,'hBSe1SrjMv-5LVbU','"last"',NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798653872524,0,NULL,NULL,NULL,'running',NULL,NULL);
-INSERT INTO holdfast_saga VALUES(200013277688121,1798567473663,NULL,33862635732247,NULL,315360000000,NULL,0,0,0,'parent/child','child',NULL,'parent',NULL,NULL,NULL,NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798653873692,1,'host:7289:16:669008ec-469c',NULL,NULL,'running',NULL,'sleep "wait"');
-INSERT INTO holdfast_saga VALUES(41982579492035,1798567474937,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798567474937,1,'host:7289:22:669008ec-469c',1,NULL,'running',NULL,NULL);
-INSERT INTO holdfast_saga VALUES(231119882957574,1798567475116,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout',NULL,NULL,NULL,NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798567475116,1,'host:7289:22:669008ec-469c',1,NULL,'running',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(251687551932014,1798569350878,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout',NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798569350973,1,'host:14697:16:015e7671-9657',NULL,1798569351071,'completed',NULL,NULL,'{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(139792722318857,1798569350879,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798655751053,1798569351072,1798569350973,1,'host:14697:16:015e7671-9657',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(93088786540761,1798569350879,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout',NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798569351096,1798569350973,1,'host:14697:16:015e7671-9657',NULL,NULL,'forward','child','[{"for":"child","name":"parent/child"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(245650778236863,1798569350880,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798569351072,1798569350973,1,'host:14697:16:015e7671-9657',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(225088394309978,1798569350881,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798569351072,1798569350973,1,'host:14697:16:015e7671-9657',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(10952184131410,1798569350883,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout',NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798569351072,1798569350973,1,'host:14697:16:015e7671-9657',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(266598794878486,1798569350883,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798569351072,1798569350973,1,'host:14697:16:015e7671-9657',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(244401146406075,1798569350884,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798630786175,1798569351072,1798569350973,1,'host:14697:16:015e7671-9657',NULL,NULL,'forward','retry','[{"for":"retry","name":"charge"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(197523110868740,1798569350885,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798632138417,1798569351096,1798569350973,1,'host:14697:16:015e7671-9657',NULL,NULL,'compensating','retry','[{"for":"retry","name":"reserve"}]',NULL,'{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}',NULL);
+INSERT INTO holdfast_saga VALUES(228517420439831,1798569350886,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798569350973,1,'host:14697:16:015e7671-9657',NULL,NULL,'stuck',NULL,NULL,NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}','ad87ef1434');
+INSERT INTO holdfast_saga VALUES(130845665826917,1798569350888,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798655750888,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(20358062261142,1798569350891,NULL,NULL,NULL,2592000000,NULL,0,0,0,'f28f22c7-c85b-4596-9eda-138456a41050','index',NULL,NULL,NULL,'page','hBSe1SrjMv-5LVbU','"last"',NULL,'debounce',0,0,0,0,0,0,0,NULL,NULL,NULL,1798655750892,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(248374146474149,1798569351059,NULL,93088786540761,NULL,315360000000,NULL,0,0,0,'parent/child','child',NULL,'parent',NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798655751084,1798569351106,1798569351084,1,'host:14697:16:015e7671-9657',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(233249856952672,1798569351288,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798569351288,NULL,1798569351288,1,'host:14697:22:015e7671-9657',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(214874110063870,1798569351320,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout',NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798569351320,NULL,1798569351320,1,'host:14697:22:015e7671-9657',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_call" (
   incarnation integer not null,
   began_at_ms integer not null,
@@ -437,36 +433,36 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_call" (
   finished_at_ms integer,
   primary key (incarnation, position)
 ) without rowid;
-INSERT INTO holdfast_saga_call VALUES(28619096457442,1798567473303,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798567473342,NULL);
-INSERT INTO holdfast_saga_call VALUES(28619096457442,1798567473405,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798567473570,NULL);
-INSERT INTO holdfast_saga_call VALUES(28619096457442,1798567473586,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(33862635732247,1798567473303,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798567473324,NULL);
-INSERT INTO holdfast_saga_call VALUES(33862635732247,1798567473405,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798567473570,NULL);
-INSERT INTO holdfast_saga_call VALUES(33862635732247,1798567473586,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(41982579492035,1798567474991,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798567475029,NULL);
-INSERT INTO holdfast_saga_call VALUES(41982579492035,1798567475091,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(83589754982141,1798567473586,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798567473586,NULL);
-INSERT INTO holdfast_saga_call VALUES(83589754982141,1798567473303,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798567473691}',1798622811315,1798567473374,NULL);
-INSERT INTO holdfast_saga_call VALUES(83589754982141,1798567473405,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798567473570,NULL);
-INSERT INTO holdfast_saga_call VALUES(155511005558146,1798567473303,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798567473315,NULL);
-INSERT INTO holdfast_saga_call VALUES(155511005558146,1798567473405,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798567473570,NULL);
-INSERT INTO holdfast_saga_call VALUES(155511005558146,1798567473571,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798653873571,1798567473571,NULL);
-INSERT INTO holdfast_saga_call VALUES(158497805006335,1798567473303,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798567473356,NULL);
-INSERT INTO holdfast_saga_call VALUES(158497805006335,1798567473405,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798567473566}',1798639246466,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(159029306048549,1798567473303,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798567473354,NULL);
-INSERT INTO holdfast_saga_call VALUES(159029306048549,1798567473405,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798567473570,NULL);
-INSERT INTO holdfast_saga_call VALUES(159029306048549,1798567473586,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(200013277688121,1798567473692,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798653873692,1798567473692,NULL);
-INSERT INTO holdfast_saga_call VALUES(205116510074791,1798567473303,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798567473328,NULL);
-INSERT INTO holdfast_saga_call VALUES(205116510074791,1798567473405,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798567473570,NULL);
-INSERT INTO holdfast_saga_call VALUES(244173096182465,1798567473303,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798567473327,NULL);
-INSERT INTO holdfast_saga_call VALUES(244173096182465,1798567473405,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798567473570,NULL);
-INSERT INTO holdfast_saga_call VALUES(258834997396397,1798567473303,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798567473313,NULL);
-INSERT INTO holdfast_saga_call VALUES(258834997396397,1798567473404,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798567473570,NULL);
-INSERT INTO holdfast_saga_call VALUES(258834997396397,1798567473586,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,1798567473676,NULL);
-INSERT INTO holdfast_saga_call VALUES(262179152518872,1798567473586,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798567473586,NULL);
-INSERT INTO holdfast_saga_call VALUES(262179152518872,1798567473303,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798567473390,NULL);
-INSERT INTO holdfast_saga_call VALUES(262179152518872,1798567473405,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798567473570,NULL);
+INSERT INTO holdfast_saga_call VALUES(10952184131410,1798569351021,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569351028,NULL);
+INSERT INTO holdfast_saga_call VALUES(10952184131410,1798569351033,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569351052,NULL);
+INSERT INTO holdfast_saga_call VALUES(10952184131410,1798569351053,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(93088786540761,1798569351021,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569351024,NULL);
+INSERT INTO holdfast_saga_call VALUES(93088786540761,1798569351033,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569351051,NULL);
+INSERT INTO holdfast_saga_call VALUES(93088786540761,1798569351053,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(139792722318857,1798569351021,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569351024,NULL);
+INSERT INTO holdfast_saga_call VALUES(139792722318857,1798569351033,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569351051,NULL);
+INSERT INTO holdfast_saga_call VALUES(139792722318857,1798569351053,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798655751053,1798569351053,NULL);
+INSERT INTO holdfast_saga_call VALUES(197523110868740,1798569351053,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798569351053,NULL);
+INSERT INTO holdfast_saga_call VALUES(197523110868740,1798569351021,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798569351069}',1798632138417,1798569351031,NULL);
+INSERT INTO holdfast_saga_call VALUES(197523110868740,1798569351033,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569351052,NULL);
+INSERT INTO holdfast_saga_call VALUES(225088394309978,1798569351021,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569351027,NULL);
+INSERT INTO holdfast_saga_call VALUES(225088394309978,1798569351033,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569351052,NULL);
+INSERT INTO holdfast_saga_call VALUES(228517420439831,1798569351053,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798569351053,NULL);
+INSERT INTO holdfast_saga_call VALUES(228517420439831,1798569351021,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569351032,NULL);
+INSERT INTO holdfast_saga_call VALUES(228517420439831,1798569351033,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569351052,NULL);
+INSERT INTO holdfast_saga_call VALUES(233249856952672,1798569351293,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569351304,NULL);
+INSERT INTO holdfast_saga_call VALUES(233249856952672,1798569351304,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(244401146406075,1798569351021,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569351030,NULL);
+INSERT INTO holdfast_saga_call VALUES(244401146406075,1798569351033,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798569351051}',1798630786175,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(245650778236863,1798569351021,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569351026,NULL);
+INSERT INTO holdfast_saga_call VALUES(245650778236863,1798569351033,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569351052,NULL);
+INSERT INTO holdfast_saga_call VALUES(248374146474149,1798569351084,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798655751084,1798569351084,NULL);
+INSERT INTO holdfast_saga_call VALUES(251687551932014,1798569351021,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569351022,NULL);
+INSERT INTO holdfast_saga_call VALUES(251687551932014,1798569351033,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569351051,NULL);
+INSERT INTO holdfast_saga_call VALUES(251687551932014,1798569351053,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,1798569351064,NULL);
+INSERT INTO holdfast_saga_call VALUES(266598794878486,1798569351021,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569351029,NULL);
+INSERT INTO holdfast_saga_call VALUES(266598794878486,1798569351033,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569351052,NULL);
+INSERT INTO holdfast_saga_call VALUES(266598794878486,1798569351053,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_signal" (
   number integer primary key,
   saga_id text not null,
@@ -479,8 +475,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_signal" (
   refusal text,
   unique (incarnation, name, id)
 );
-INSERT INTO holdfast_saga_signal VALUES(1,'signalled',205116510074791,'checkout','approved','1946428b-c79c-452b-9333-c1578b031636','null',1798567475157,NULL);
-INSERT INTO holdfast_saga_signal VALUES(2,'cancelled',159029306048549,'checkout','/cancel','16edbfa4-5101-4700-bb85-84c6175680e6',NULL,1798567475158,NULL);
+INSERT INTO holdfast_saga_signal VALUES(1,'signalled',225088394309978,'checkout','approved','6646e482-daaf-431a-bd6e-7c89bb8da1e4','null',1798569351325,NULL);
+INSERT INTO holdfast_saga_signal VALUES(2,'cancelled',266598794878486,'checkout','/cancel','37204413-0e6f-40de-a659-45fce18ae872',NULL,1798569351326,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_schedule" (
   name text primary key,
   last_tick_ms integer not null,
@@ -497,22 +493,23 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_schedule" (
   input text,
   context text
 );
-INSERT INTO holdfast_saga_schedule VALUES('report',1798567472897,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:7289:22:669008ec-469c","isFunction":true}]',NULL,NULL,1798599600000,NULL,1,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_schedule VALUES('report',1798569350964,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:14697:22:015e7671-9657","isFunction":true}]',NULL,NULL,1798599600000,NULL,1,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_runner" (
   name text not null,
   owner text not null,
+  limits text not null default '{}',
   primary key (name, owner)
 ) without rowid;
-INSERT INTO holdfast_saga_runner VALUES('checkout','');
-INSERT INTO holdfast_saga_runner VALUES('child','');
-INSERT INTO holdfast_saga_runner VALUES('index','');
-INSERT INTO holdfast_saga_runner VALUES('report','');
-INSERT INTO holdfast_saga_runner VALUES('checkout','host:7289:22:669008ec-469c');
-INSERT INTO holdfast_saga_runner VALUES('child','host:7289:22:669008ec-469c');
-INSERT INTO holdfast_saga_runner VALUES('index','host:7289:22:669008ec-469c');
-INSERT INTO holdfast_saga_runner VALUES('report','host:7289:22:669008ec-469c');
+INSERT INTO holdfast_saga_runner VALUES('checkout','','{"concurrencyPerWorker":10}');
+INSERT INTO holdfast_saga_runner VALUES('checkout','host:14697:22:015e7671-9657','{"concurrencyPerWorker":10}');
+INSERT INTO holdfast_saga_runner VALUES('child','','{"concurrencyPerWorker":10}');
+INSERT INTO holdfast_saga_runner VALUES('child','host:14697:22:015e7671-9657','{"concurrencyPerWorker":10}');
+INSERT INTO holdfast_saga_runner VALUES('index','','{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}');
+INSERT INTO holdfast_saga_runner VALUES('index','host:14697:22:015e7671-9657','{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}');
+INSERT INTO holdfast_saga_runner VALUES('report','','{"concurrencyPerWorker":10}');
+INSERT INTO holdfast_saga_runner VALUES('report','host:14697:22:015e7671-9657','{"concurrencyPerWorker":10}');
 CREATE TABLE IF NOT EXISTS "holdfast_saga_rate_window" (
-  flow_key text primary key,
+  rate_key text primary key,
   window_at_ms integer not null,
   window_ms integer not null,
   used integer not null
@@ -540,7 +537,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_record" (
   retention_ms integer not null default 0,
   primary key (collection, record_key)
 );
-INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin",1798567475114001]]','[["berlin",1798567475114001,{"at":"01a2c2f9b7ab-0000-berlin","value":"soup"}]]',0,20686664205384,81460636642194,1798567475115,0);
+INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin",1798569351319001]]','[["berlin",1798569351319001,{"at":"01a2c3165897-0000-berlin","value":"soup"}]]',0,20686664205384,76626773042366,1798569351320,0);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_member" (
   replica text primary key,
   is_self integer not null default 0,
@@ -573,7 +570,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_ack" (
 CREATE TABLE IF NOT EXISTS "holdfast_replica_epoch" (id text primary key, changes integer not null);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_sum" (bucket integer primary key, records integer not null, digests integer not null) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_replica_change" (leaf integer not null, records integer not null, digest integer not null);
-INSERT INTO holdfast_replica_change VALUES(301,1,96776186770);
+INSERT INTO holdfast_replica_change VALUES(301,1,760470725822);
 CREATE TABLE IF NOT EXISTS "holdfast_audit" (
   id text primary key,
   at_ms integer not null,
@@ -594,7 +591,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_history" (
   failed integer not null,
   longest_wait integer not null
 );
-INSERT INTO holdfast_history VALUES(1084,29976124,0,0,0);
+INSERT INTO holdfast_history VALUES(1115,29976155,0,0,0);
 CREATE TABLE IF NOT EXISTS "holdfast_placement" (subject text primary key, value text not null) without rowid;
 CREATE TABLE effect (what text, detail text);
 INSERT INTO effect VALUES('request','');
@@ -610,10 +607,10 @@ INSERT INTO effect VALUES('compensating reserve','');
 INSERT INTO effect VALUES('stuck reserve','');
 INSERT INTO effect VALUES('billing handled','');
 INSERT INTO effect VALUES('completed ship','');
-INSERT INTO effect VALUES('asking cook','["replies","asking~a57fj3vfm","cook"]');
-INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~1kdd1yt0yt","cook"]');
+INSERT INTO effect VALUES('asking cook','["replies","asking~3vrd3nknm","cook"]');
+INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~2mi1sn3dhy","cook"]');
 INSERT INTO effect VALUES('crashed reserve','');
-INSERT INTO effect VALUES('given','{"key":"15f4f0a5-a81d-89b7-ab7c-738c24ff50da","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTY3NDc1MTE0MDAxXV0","id":"7825488622542424286","token":"1798567474327000"}');
+INSERT INTO effect VALUES('given','{"key":"0e5a735e-2df4-8ab7-88be-467fcfae18f2","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTY5MzUxMzE5MDAxXV0","id":"7825488622542424286","token":"1798569351171000"}');
 DELETE FROM sqlite_sequence;
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox',8);
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox_later',1);
@@ -648,30 +645,44 @@ CREATE INDEX "holdfast_two_phase_finished" on "holdfast_two_phase" (log, decisio
   where finished_at_ms is not null;
 CREATE INDEX "holdfast_two_phase_expiry" on "holdfast_two_phase" ((begun_at_ms + retention_ms)) where decision = 'abort' and finished_at_ms is not null;
 CREATE INDEX "holdfast_lock_held" on "holdfast_lock" (name) where entries <> '[]';
-CREATE INDEX "holdfast_saga_poll" on "holdfast_saga" (name, poll_at_ms) where poll_at_ms is not null and urgency >= 0;
-CREATE INDEX "holdfast_saga_flow_key" on "holdfast_saga" (name, flow_key)
-  where flow_key is not null and held_epoch is not null;
+CREATE INDEX "holdfast_saga_poll" on "holdfast_saga" (name, poll_at_ms)
+  where poll_at_ms is not null and urgency >= 0;
 CREATE INDEX "holdfast_saga_urgency" on "holdfast_saga" (name, urgency, poll_at_ms, place)
   where poll_at_ms is not null and priority >= 0;
-CREATE INDEX "holdfast_saga_limited" on "holdfast_saga" (name, urgency, flow_key, poll_at_ms, place)
-  where poll_at_ms is not null and flow_key is not null;
-CREATE UNIQUE INDEX "holdfast_saga_debounce" on "holdfast_saga" (name, debounce_key, (case when begun + is_burst_closed = 0 then 0 end))
-  where debounce_key is not null and ended_at_ms is null;
-CREATE UNIQUE INDEX "holdfast_saga_unique" on "holdfast_saga" (name, unique_key)
-  where unique_key is not null and ended_at_ms is null;
-CREATE INDEX "holdfast_saga_key" on "holdfast_saga" (saga_key, started_at_ms, id) where saga_key is not null;
+CREATE INDEX "holdfast_saga_ready" on "holdfast_saga" (name, urgency, saga_key, poll_at_ms, place)
+  where poll_at_ms is not null and saga_key is not null and is_ready = 1;
+CREATE INDEX "holdfast_saga_unready" on "holdfast_saga" (name, poll_at_ms)
+  where poll_at_ms is not null and saga_key is not null and is_ready = 0;
 CREATE INDEX "holdfast_saga_deadline" on "holdfast_saga" (name, deadline_at_ms)
-  where deadline_at_ms is not null and poll_at_ms is not null and cancel = 0;
-CREATE INDEX "holdfast_saga_outlasted" on "holdfast_saga" (name) where held_epoch is not null and ended_at_ms is not null;
-CREATE INDEX "holdfast_saga_interrupted" on "holdfast_saga" (name) where interruptions >= 3;
-CREATE INDEX "holdfast_saga_cause" on "holdfast_saga" (name, cause, started_at_ms, id) where cause is not null;
-CREATE INDEX "holdfast_saga_status" on "holdfast_saga" (status, name, started_at_ms, id) where status is not null;
-CREATE INDEX "holdfast_saga_ended" on "holdfast_saga" (ended_at_ms) where ended_at_ms is not null;
+  where deadline_at_ms is not null and poll_at_ms is not null and cancel = 0 and (begun = 1 or coalesce(dedup, 'unique') = 'unique');
+CREATE INDEX "holdfast_saga_state" on "holdfast_saga" (state, name, started_at_ms, id)
+  where state is not null;
+CREATE INDEX "holdfast_saga_timed" on "holdfast_saga" (state, name, poll_at_ms)
+  where state in ('scheduled', 'waiting');
+CREATE INDEX "holdfast_saga_held" on "holdfast_saga" (name)
+  where held_epoch is not null and phase <> 'forward';
+CREATE INDEX "holdfast_saga_key" on "holdfast_saga" (saga_key, started_at_ms, id)
+  where saga_key > '';
+CREATE INDEX "holdfast_saga_dedup_key" on "holdfast_saga" (dedup_key, started_at_ms, id)
+  where dedup_key > '';
+CREATE INDEX "holdfast_saga_parked" on "holdfast_saga" (parked_at_ms)
+  where parked_at_ms is not null;
+CREATE INDEX "holdfast_saga_mismatched" on "holdfast_saga" (name)
+  where mismatched_at_ms is not null;
+CREATE INDEX "holdfast_saga_interrupted" on "holdfast_saga" (name)
+  where interruptions >= 3;
+CREATE INDEX "holdfast_saga_cause" on "holdfast_saga" (name, cause, started_at_ms, id)
+  where cause is not null;
+CREATE INDEX "holdfast_saga_ended" on "holdfast_saga" (ended_at_ms)
+  where ended_at_ms is not null;
 CREATE INDEX "holdfast_saga_expiry" on "holdfast_saga" ((ended_at_ms + (case when cause is null then retention_ms
   when failure_retention_ms is not null then failure_retention_ms
-  when retention_ms > 2592000000 then retention_ms else 2592000000 end) + kept_ms)) where ended_at_ms + (case when cause is null then retention_ms
+  when retention_ms > 2592000000 then retention_ms else 2592000000 end) + kept_ms))
+  where ended_at_ms + (case when cause is null then retention_ms
   when failure_retention_ms is not null then failure_retention_ms
   when retention_ms > 2592000000 then retention_ms else 2592000000 end) + kept_ms is not null;
+CREATE UNIQUE INDEX "holdfast_saga_dedup" on "holdfast_saga" (name, dedup_key, (case when dedup = 'unique' then 0 when dedup = 'debounce' and begun = 0 then 1 end))
+  where dedup is not null and ended_at_ms is null;
 CREATE INDEX "holdfast_saga_signal_order" on "holdfast_saga_signal" (incarnation, number);
 CREATE INDEX "holdfast_saga_signal_unread" on "holdfast_saga_signal" (unread_in, number) where unread_in is not null;
 CREATE INDEX "holdfast_saga_schedule_next" on "holdfast_saga_schedule" (saga_name, next_at_ms) where next_at_ms is not null and paused_by is null;

@@ -159,7 +159,7 @@ it('reports its health and metrics, accepts two tokens, and shows none', async (
     async () => (await get('/metrics')).text(),
   ]
   await expect.poll(status).toBe(200)
-  await expect.poll(metrics).toContain('holdfast_sagas{store="store",saga="transaction",state="running"} 1')
+  await expect.poll(metrics).toContain('holdfast_sagas{store="store",saga="transaction",state="retrying"} 1')
   await expect.poll(metrics).toContain('holdfast_store_up{store="databases[0]"} 1')
   await db.query('alter schema holdfast rename to away')
   await expect.poll(status).toBe(503)

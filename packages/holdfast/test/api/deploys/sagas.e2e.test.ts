@@ -39,7 +39,7 @@ describe.each(storeKinds)('sagas in a deploy on %s', (kind) => {
   it('shows a mismatch while it lasts, and continues as soon as matching code starts', async () => {
     const { url, admin, effects, next, order } = await mismatched()
     expect(await admin.saga('a')).toMatchObject({
-      state: 'running',
+      state: 'waiting',
       waitsFor: 'code',
       why: expect.stringContaining('check fraud'),
     })

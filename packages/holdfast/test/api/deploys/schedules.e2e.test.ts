@@ -125,7 +125,7 @@ describe.each(storeKinds)('schedules on %s', (kind) => {
 
   it.each([
     ['function', 'completed'],
-    ['saga', 'running'],
+    ['saga', 'queued'],
   ])('retiring a %s whose worker stopped just after a commit leaves its run %s', async (work, state) => {
     const { hf, effects } = await freshShop(kind)
     // Up to its second call, this saga has the same journal as the function.
@@ -155,7 +155,7 @@ describe.each(storeKinds)('schedules on %s', (kind) => {
     await advance(hf.worker([hf.cron('daily', dailyIn(12), saga)]), DAY)
     const admin = createAdmin(hf)
     await admin.run({ action: 'schedules.retire', filter: { name: 'daily' } }, by)
-    expect((await admin.sagas())?.items).toMatchObject([{ state: 'running' }])
+    expect((await admin.sagas())?.items).toMatchObject([{ state: 'retrying' }])
   })
 
   it('counts an overdue tick as lag, until an operator retires the schedule', async () => {

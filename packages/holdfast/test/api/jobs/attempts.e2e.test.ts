@@ -80,9 +80,7 @@ describe.each(storeKinds)('attempts on %s', (kind) => {
     })
     await hf.worker([job], { sagas: { abandonTimeoutMs: count === 1 ? 0 : 2_000 } }).start()
     const handle = await job.start(hf, undefined, { id: 'a' })
-    await until(
-      async () => attempts.length === count && (await createAdmin(hf).saga('a'))?.waitsFor === 'retry',
-    )
+    await until(async () => attempts.length === count && (await handle.state()) === (count === 1 ? 'retrying' : 'running'))
     attempts[0]?.finish('late')
     attempts[1]?.fail()
     expect([await handle.result(), attempts.length]).toEqual(['late', count])
@@ -98,7 +96,7 @@ describe.each(storeKinds)('attempts on %s', (kind) => {
     await until(() => attempts.length === 1)
     await worker.stop({ drainTimeoutMs: 0 })
     await worker.start()
-    await until(async () => (await createAdmin(hf).saga('a'))?.state === 'running')
+    await until(async () => (await createAdmin(hf).saga('a'))?.why.includes('has it in memory'))
     await order.start(hf, undefined)
     await until(() => attempts.length >= 2)
     expect(attempts).toHaveLength(2)

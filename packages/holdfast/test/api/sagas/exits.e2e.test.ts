@@ -37,25 +37,25 @@ const refund =
 /** The state, the code that leads to it, the action that ends it, and what a deploy does before that. */
 type Row = [state: string, code: Code, exit: SagaAction, deploy?: 'renames a step' | 'removes the saga']
 const STATES: Row[] = [
-  ['running/step', hang, 'sagas.cancel'],
-  ['running/retry', keepFailing, 'sagas.cancel'],
-  ['running/retry', keepFailing, 'sagas.skip'],
-  ['running/timer', sleep, 'sagas.cancel'],
-  ['running/signal', receive, 'sagas.cancel'],
-  ['running/reply', ask, 'sagas.cancel'],
-  ['running/step', afterPivot(hang), 'sagas.abandon'],
-  ['running/retry', afterPivot(keepFailing), 'sagas.skip'],
-  ['running/timer', afterPivot(sleep), 'sagas.abandon'],
-  ['running/signal', afterPivot(receive), 'sagas.signal'],
-  ['running/reply', afterPivot(ask), 'sagas.abandon'],
-  ['running/code', renamed, 'sagas.retry', 'renames a step'],
-  ['running/code', renamed, 'sagas.abandon', 'renames a step'],
-  ['running/signal', receive, 'sagas.abandon', 'removes the saga'],
+  ['running/null', hang, 'sagas.cancel'],
+  ['retrying/retry', keepFailing, 'sagas.cancel'],
+  ['retrying/retry', keepFailing, 'sagas.skip'],
+  ['waiting/timer', sleep, 'sagas.cancel'],
+  ['waiting/signal', receive, 'sagas.cancel'],
+  ['waiting/reply', ask, 'sagas.cancel'],
+  ['running/null', afterPivot(hang), 'sagas.abandon'],
+  ['retrying/retry', afterPivot(keepFailing), 'sagas.skip'],
+  ['waiting/timer', afterPivot(sleep), 'sagas.abandon'],
+  ['waiting/signal', afterPivot(receive), 'sagas.signal'],
+  ['waiting/reply', afterPivot(ask), 'sagas.abandon'],
+  ['waiting/code', renamed, 'sagas.retry', 'renames a step'],
+  ['waiting/code', renamed, 'sagas.abandon', 'renames a step'],
+  ['waiting/signal', receive, 'sagas.abandon', 'removes the saga'],
   ['compensating/retry', refund(HOURLY), 'sagas.skip'],
   ['compensating/code', refund(HOURLY), 'sagas.abandon', 'renames a step'],
-  ['stuck/operator', refund(ONCE), 'sagas.skip'],
-  ['stuck/operator', afterPivot((s) => s.step('a', fail, { retry: ONCE })), 'sagas.compensate'],
-  ['stuck/operator', afterPivot(giveUp), 'sagas.compensate'],
+  ['stuck/null', refund(ONCE), 'sagas.skip'],
+  ['stuck/null', afterPivot((s) => s.step('a', fail, { retry: ONCE })), 'sagas.compensate'],
+  ['stuck/null', afterPivot(giveUp), 'sagas.compensate'],
 ]
 const FIELDS: Partial<Record<SagaAction, object>> = {
   'sagas.retry': { from: 'label', acceptRepeats: ['label'] },
@@ -93,14 +93,14 @@ describe.each(storeKinds)('an operator on %s', (kind) => {
           if (code === renamed) await subject.get(id).signal('packed')
         }
         await until(async () => (await stateOf(id)) === state)
-        if (state === 'running/step')
+        if (state === 'running/null')
           await until(async () => (await admin.saga(id))?.timeline.at(-1)?.step === 'a')
 
         expect((await admin.saga(id))?.actions).toContain(exit)
         const request = { action: exit, filter: { ids: [id] }, ...FIELDS[exit] } as ActionRequest
         // A skip is refused until the worker has parked the saga.
         await until(async () => (await admin.run(request, ANN)).ids.length === 1)
-        for (const ended of [id, 'a']) await until(async () => (await stateOf(ended)).endsWith('/null'))
+        for (const ended of [id, 'a']) await until(async () => /^(completed|failed|cancelled)\//.test(await stateOf(ended)))
       },
     )
   })

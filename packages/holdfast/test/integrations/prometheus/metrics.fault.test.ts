@@ -32,7 +32,7 @@ describe.each(storeKinds)('metrics on %s', (kind) => {
     expect(before).toMatchObject({
       store_up: 1,
       'outbox_backlog{outbox="default",state="ready"}': 2,
-      'sagas{saga="trip",state="running"}': 1,
+      'sagas{saga="trip",state="queued"}': 1,
     })
     expect(before['outbox_lag_seconds{outbox="default",state="ready"}']).toBeGreaterThan(60)
 
@@ -86,7 +86,7 @@ describe.each(storeKinds)('metrics on %s', (kind) => {
     })
   })
 
-  it('reports a stuck saga even if running sagas reach maxRows and another query fails', async () => {
+  it('reports a stuck saga even if queued sagas reach maxRows and another query fails', async () => {
     await using db = await freshStore(kind)
     using metrics = createMetrics(hfOn(db.store), { ...FRESH, maxRows: 2 })
     for (const id of 'abcd') await saga('s', async () => {}).start(db.store, undefined, { id })
@@ -95,7 +95,7 @@ describe.each(storeKinds)('metrics on %s', (kind) => {
     expect(parse(await metrics())).toMatchObject({
       store_up: 0,
       'store_truncated{query="sagas"}': 1,
-      'sagas{saga="s",state="running"}': 2,
+      'sagas{saga="s",state="queued"}': 2,
       'sagas{saga="s",state="stuck"}': 1,
     })
   })

@@ -106,7 +106,7 @@ it.each(storeKinds)(
       await drain()
       for (const seed of seeds) {
         const handle = saga.get(`${saga.name} ${seed}`)
-        expect(await handle.state(), handle.id).not.toBe('running')
+        expect(await handle.state(), handle.id).toBe('completed')
         expect(await handle.result(), handle.id).toEqual(expected(makeTree(seed)).value)
       }
     }

@@ -314,90 +314,103 @@ create table if not exists "holdfast_saga" (
   kind text,
   parent_id text,
   saga_key text,
-  flow_key text,
-  debounce_key text,
-  unique_key text,
-  former_key text,
+  dedup_key text,
   input_hash text,
   input text,
   context text,
+  dedup text,
   is_erased smallint not null default 0,
   events smallint not null default 0,
   begun smallint not null default 0,
-  is_burst_closed smallint not null default 0,
-  crashes integer not null default 0,
+  is_ready smallint not null default 0,
   cancel smallint not null default 0,
+  crashes integer not null default 0,
   interruptions integer not null default 0,
   interrupted_step text,
   mismatched_at_ms integer,
   mismatched_by text,
   due_at_ms integer,
+  parked_at_ms integer,
+  claimed_at_ms integer,
   epoch integer not null default 0,
   holder text,
   held_epoch integer,
   ended_at_ms integer,
-  state text not null,
+  phase text not null,
+  waits_for text,
+  waits text,
   output text,
   reason text,
+  cause text,
   poll_at_ms integer generated always as (case
-    when state not in ('running', 'compensating') or held_epoch is not null then null
+    when phase not in ('forward', 'compensating') or held_epoch is not null then null
     when events > 0 then 0
     else due_at_ms end) virtual,
   urgency integer generated always as (cancel * 10000 + priority * 2 + begun) stored,
-  cause text generated always as (case
-    when (state = 'stuck' or (state = 'failed' and parent_id is null)) and reason like '{"group":"%'
-    then substr(reason, 11, 10) end) stored,
-  status text generated always as (state || case
-    when ended_at_ms is not null then ''
-    when state = 'stuck' then '/operator'
-    when held_epoch is not null then '/step'
-    when mismatched_at_ms is not null then '/code'
-    when reason like '%retry of %' then '/retry'
-    when reason like '%the reply to "%' then '/reply'
-    when reason like '%signal "%' then '/signal'
-    when reason like '%saga "%' then '/child'
-    when reason like 'sleep "%' or (begun + events = 0 and due_at_ms > started_at_ms) then '/timer'
-    when flow_key is not null then '/queue'
-    else '/runner' end) stored
+  state text generated always as (case
+    when phase <> 'forward' then phase
+    when held_epoch is not null then 'running'
+    when events > 0 then 'queued'
+    when waits_for = 'retry' then 'retrying'
+    when waits_for is not null then 'waiting'
+    when begun = 0 and due_at_ms > started_at_ms then 'scheduled'
+    else 'queued' end) stored
 );
 --> statement-breakpoint
-create index if not exists "holdfast_saga_poll" on "holdfast_saga" (name, poll_at_ms) where poll_at_ms is not null and urgency >= 0;
---> statement-breakpoint
-create index if not exists "holdfast_saga_flow_key" on "holdfast_saga" (name, flow_key)
-  where flow_key is not null and held_epoch is not null;
+create index if not exists "holdfast_saga_poll" on "holdfast_saga" (name, poll_at_ms)
+  where poll_at_ms is not null and urgency >= 0;
 --> statement-breakpoint
 create index if not exists "holdfast_saga_urgency" on "holdfast_saga" (name, urgency, poll_at_ms, place)
   where poll_at_ms is not null and priority >= 0;
 --> statement-breakpoint
-create index if not exists "holdfast_saga_limited" on "holdfast_saga" (name, urgency, flow_key, poll_at_ms, place)
-  where poll_at_ms is not null and flow_key is not null;
+create index if not exists "holdfast_saga_ready" on "holdfast_saga" (name, urgency, saga_key, poll_at_ms, place)
+  where poll_at_ms is not null and saga_key is not null and is_ready = 1;
 --> statement-breakpoint
-create unique index if not exists "holdfast_saga_debounce" on "holdfast_saga" (name, debounce_key, (case when begun + is_burst_closed = 0 then 0 end))
-  where debounce_key is not null and ended_at_ms is null;
---> statement-breakpoint
-create unique index if not exists "holdfast_saga_unique" on "holdfast_saga" (name, unique_key)
-  where unique_key is not null and ended_at_ms is null;
---> statement-breakpoint
-create index if not exists "holdfast_saga_key" on "holdfast_saga" (saga_key, started_at_ms, id) where saga_key is not null;
+create index if not exists "holdfast_saga_unready" on "holdfast_saga" (name, poll_at_ms)
+  where poll_at_ms is not null and saga_key is not null and is_ready = 0;
 --> statement-breakpoint
 create index if not exists "holdfast_saga_deadline" on "holdfast_saga" (name, deadline_at_ms)
-  where deadline_at_ms is not null and poll_at_ms is not null and cancel = 0;
+  where deadline_at_ms is not null and poll_at_ms is not null and cancel = 0 and (begun = 1 or coalesce(dedup, 'unique') = 'unique');
 --> statement-breakpoint
-create index if not exists "holdfast_saga_outlasted" on "holdfast_saga" (name) where held_epoch is not null and ended_at_ms is not null;
+create index if not exists "holdfast_saga_state" on "holdfast_saga" (state, name, started_at_ms, id)
+  where state is not null;
 --> statement-breakpoint
-create index if not exists "holdfast_saga_interrupted" on "holdfast_saga" (name) where interruptions >= 3;
+create index if not exists "holdfast_saga_timed" on "holdfast_saga" (state, name, poll_at_ms)
+  where state in ('scheduled', 'waiting');
 --> statement-breakpoint
-create index if not exists "holdfast_saga_cause" on "holdfast_saga" (name, cause, started_at_ms, id) where cause is not null;
+create index if not exists "holdfast_saga_held" on "holdfast_saga" (name)
+  where held_epoch is not null and phase <> 'forward';
 --> statement-breakpoint
-create index if not exists "holdfast_saga_status" on "holdfast_saga" (status, name, started_at_ms, id) where status is not null;
+create index if not exists "holdfast_saga_key" on "holdfast_saga" (saga_key, started_at_ms, id)
+  where saga_key > '';
 --> statement-breakpoint
-create index if not exists "holdfast_saga_ended" on "holdfast_saga" (ended_at_ms) where ended_at_ms is not null;
+create index if not exists "holdfast_saga_dedup_key" on "holdfast_saga" (dedup_key, started_at_ms, id)
+  where dedup_key > '';
+--> statement-breakpoint
+create index if not exists "holdfast_saga_parked" on "holdfast_saga" (parked_at_ms)
+  where parked_at_ms is not null;
+--> statement-breakpoint
+create index if not exists "holdfast_saga_mismatched" on "holdfast_saga" (name)
+  where mismatched_at_ms is not null;
+--> statement-breakpoint
+create index if not exists "holdfast_saga_interrupted" on "holdfast_saga" (name)
+  where interruptions >= 3;
+--> statement-breakpoint
+create index if not exists "holdfast_saga_cause" on "holdfast_saga" (name, cause, started_at_ms, id)
+  where cause is not null;
+--> statement-breakpoint
+create index if not exists "holdfast_saga_ended" on "holdfast_saga" (ended_at_ms)
+  where ended_at_ms is not null;
 --> statement-breakpoint
 create index if not exists "holdfast_saga_expiry" on "holdfast_saga" ((ended_at_ms + (case when cause is null then retention_ms
   when failure_retention_ms is not null then failure_retention_ms
-  when retention_ms > 2592000000 then retention_ms else 2592000000 end) + kept_ms)) where ended_at_ms + (case when cause is null then retention_ms
+  when retention_ms > 2592000000 then retention_ms else 2592000000 end) + kept_ms))
+  where ended_at_ms + (case when cause is null then retention_ms
   when failure_retention_ms is not null then failure_retention_ms
   when retention_ms > 2592000000 then retention_ms else 2592000000 end) + kept_ms is not null;
+--> statement-breakpoint
+create unique index if not exists "holdfast_saga_dedup" on "holdfast_saga" (name, dedup_key, (case when dedup = 'unique' then 0 when dedup = 'debounce' and begun = 0 then 1 end))
+  where dedup is not null and ended_at_ms is null;
 --> statement-breakpoint
 create table if not exists "holdfast_saga_call" (
   incarnation integer not null,
@@ -469,13 +482,14 @@ create index if not exists "holdfast_saga_schedule_tick" on "holdfast_saga_sched
 create table if not exists "holdfast_saga_runner" (
   name text not null,
   owner text not null,
+  limits text not null default '{}',
   primary key (name, owner)
 ) without rowid;
 --> statement-breakpoint
 create index if not exists "holdfast_saga_runner_owner" on "holdfast_saga_runner" (owner);
 --> statement-breakpoint
 create table if not exists "holdfast_saga_rate_window" (
-  flow_key text primary key,
+  rate_key text primary key,
   window_at_ms integer not null,
   window_ms integer not null,
   used integer not null

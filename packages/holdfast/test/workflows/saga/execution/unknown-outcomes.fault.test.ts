@@ -246,7 +246,7 @@ describe.each(stores)('a child, on $name', ({ open }) => {
         (await child
           .get(store, 'p/c')
           .state()
-          .catch(() => '')) === 'running',
+          .catch(() => '')) === 'queued',
     )
     await begun.stop()
     const alone = await startRunner(store, [child])
