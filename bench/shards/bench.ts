@@ -113,7 +113,7 @@ async function measure(stores: Stores, table: string, nodes: pg.Pool[], orders: 
   for (let i = 0; i < orders; i++) {
     const customer = i % CUSTOMERS
     const { hf, topic } = await shards.of(customer)
-    await hf.once({ key: String(i) }, (tx) =>
+    await hf.once({ idempotencyKey: String(i) }, (tx) =>
       write(tx, customer).then(() => topic.publish(tx, 'placed', customer)),
     )
     await until('the saga', () => shipped > i, 60_000)

@@ -24,7 +24,7 @@ for (const { hf } of await shards.all())
 // Ada's request arrives twice.
 for (const customer of ['eu-ada', 'us-grace', 'eu-ada', 'eu-edsger']) {
   const { hf, orders } = await shards.of(customer)
-  await hf.once({ scope: customer, key: 'first' }, (tx) =>
+  await hf.once({ scope: customer, idempotencyKey: 'first' }, (tx) =>
     orders.publish(tx, 'placed', { id: 'first', customer }),
   )
 }

@@ -119,7 +119,7 @@ const SUBJECTS: readonly Subject[] = [
       job: [must('j'), FN, options()],
       cron: [must('c'), must('@daily'), FN, options()],
       transaction: [FN, options()],
-      once: [required({ scope: 's', key: 'k' }, 'input'), FN, options()],
+      once: [required({ scope: 's', idempotencyKey: 'k' }, 'input'), FN, options()],
       worker: [must([], 'an array'), options()],
       migrate: NOTHING,
       close: NOTHING,

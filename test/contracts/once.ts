@@ -5,7 +5,7 @@ import { beforeEach, describe, expect, it } from 'vitest'
 
 /** Calls `once` with work that inserts a debit, and then returns `result` or fails. */
 export type OnceCaller = (
-  request: { key: string; scope?: string; input?: unknown },
+  request: { idempotencyKey: string; scope?: string; input?: unknown },
   result?: unknown,
   fails?: boolean,
 ) => Promise<unknown>
@@ -39,38 +39,49 @@ export function describeOnceContract(
       { value: { '\uffff': ' \n"\u2028\u001f\u007f', '😀': 'é', 10: 1, 9: 2 } },
       { value: { $holdfast: 'Object', value: [['a', { $holdfast: 'reference', value: 0 }]] } },
     ])('recognizes the input and replays the result $value', async ({ value }) => {
-      expect(await first({ key, input: value }, value)).toEqual(value)
-      expect(await second({ key, input: value }, 'again')).toEqual(value)
+      expect(await first({ idempotencyKey: key, input: value }, value)).toEqual(value)
+      expect(await second({ idempotencyKey: key, input: value }, 'again')).toEqual(value)
       expect(await debits()).toBe(1)
     })
 
     it('refuses the key with another input, and ignores the order of object keys', async () => {
-      await first({ key, input: { seats: 2, row: 'a' } })
-      await second({ key, input: { row: 'a', seats: 2 } })
+      await first({ idempotencyKey: key, input: { seats: 2, row: 'a' } })
+      await second({ idempotencyKey: key, input: { row: 'a', seats: 2 } })
       for (const input of [{ seats: '2', row: 'a' }, undefined])
-        await expect(second({ key, input })).rejects.toMatchObject({ code: 'IDEMPOTENCY_KEY_REUSED' })
+        await expect(second({ idempotencyKey: key, input })).rejects.toMatchObject({
+          code: 'IDEMPOTENCY_KEY_REUSED',
+        })
       expect(await debits()).toBe(1)
     })
 
     it('refuses a scope that is missing or empty', async () => {
       for (const scope of [null as never, ''])
-        await expect(first({ scope, key })).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
+        await expect(first({ scope, idempotencyKey: key })).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
       expect(await debits()).toBe(0)
     })
 
     it('keeps the keys of two scopes apart', async () => {
-      await first({ scope: 'ada', key }, 'for ada')
-      expect(await second({ scope: 'bob', key }, 'for bob')).toBe('for bob')
-      expect(await second({ scope: 'ada', key }, 'again')).toBe('for ada')
+      await first({ scope: 'ada', idempotencyKey: key }, 'for ada')
+      expect(await second({ scope: 'bob', idempotencyKey: key }, 'for bob')).toBe('for bob')
+      expect(await second({ scope: 'ada', idempotencyKey: key }, 'again')).toBe('for ada')
     })
 
     it('commits one debit if the caller catches the error of the first attempt', async () => {
-      await expect(first({ key }, 1, true)).rejects.toMatchObject({ message: 'the seat is held' })
-      expect([await second({ key }, 2), await first({ key }, 3), await debits()]).toEqual([2, 2, 1])
+      await expect(first({ idempotencyKey: key }, 1, true)).rejects.toMatchObject({
+        message: 'the seat is held',
+      })
+      expect([
+        await second({ idempotencyKey: key }, 2),
+        await first({ idempotencyKey: key }, 3),
+        await debits(),
+      ]).toEqual([2, 2, 1])
     })
 
     it('runs the work once for concurrent calls', async () => {
-      const calls = [1, 2, 3].flatMap((n) => [first({ key }, n), second({ key }, -n)])
+      const calls = [1, 2, 3].flatMap((n) => [
+        first({ idempotencyKey: key }, n),
+        second({ idempotencyKey: key }, -n),
+      ])
       expect(new Set(await Promise.all(calls)).size).toBe(1)
       expect(await debits()).toBe(1)
     })

@@ -66,7 +66,7 @@ export function openShop(hf: Holdfast<OwnTransaction>, callOut: (what: string, k
         },
         compensateRetry: id === 'stuck' ? { maxAttempts: 1 } : tomorrow,
       })
-      await s.step('charge', ({ key }) => callOut(`${id} charge`, key), { retry: tomorrow })
+      await s.step('charge', ({ idempotencyKey: key }) => callOut(`${id} charge`, key), { retry: tomorrow })
       if (id === 'sleeping') await s.sleep('wait', DAY_MS)
       if (id === 'parent') await s.child('child', child, null)
       if (id === 'waiting' || id === 'signalled') await s.receive('approved')
@@ -101,7 +101,8 @@ export function openShop(hf: Holdfast<OwnTransaction>, callOut: (what: string, k
     publish: (name: string, key = name, delayMs = 0) =>
       hf.transaction((tx) => orders.publish(tx, 'placed', { key, name }, { id: name, delayMs })),
     reply: (replyTo: string) => hf.transaction((tx) => replyToSaga(hf, tx, replyTo, 'ready')),
-    request: () => hf.once({ scope: 'ada', key: 'k' }, (tx) => note(tx, 'request').then(() => RECEIPT)),
+    request: () =>
+      hf.once({ scope: 'ada', idempotencyKey: 'k' }, (tx) => note(tx, 'request').then(() => RECEIPT)),
     ids: createIdGenerator(hf, { instance: 1, permutation: feistel({ key: 42n }) }),
     replica: createReplica(hf, {
       id: 'berlin',

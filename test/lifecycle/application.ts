@@ -138,7 +138,15 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
    */
   const external =
     ({ id, isHeavy }: Order, step: string, phase: string, fails = 'never') =>
-    ({ key, caller, signal }: { key: string; caller: string; signal: AbortSignal }) =>
+    ({
+      idempotencyKey: key,
+      caller,
+      signal,
+    }: {
+      idempotencyKey: string
+      caller: string
+      signal: AbortSignal
+    }) =>
       call({ subject: id, step, fails, isHeavy, effect: { phase, key, caller } }, signal).catch(
         async (error) => {
           if (error.message === 'the reply is lost') await encode.get('missing').state()
@@ -238,7 +246,7 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
     const key = s.id()
     const sellers = await s.step(
       'reserve',
-      (context) => reserve({ ...context, key }).then(() => sellersOf(key)),
+      (context) => reserve({ ...context, idempotencyKey: key }).then(() => sellersOf(key)),
       {
         retry,
         timeoutMs: DAY_MS,
@@ -336,7 +344,7 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
 
   /** Serves a customer's request. `beforeCommit` runs only if the request is not a repetition. */
   const place = (order: Order, beforeCommit?: (tx: Tx) => unknown) =>
-    hf.once({ key: order.id, scope: order.customer }, async (tx) => {
+    hf.once({ idempotencyKey: order.id, scope: order.customer }, async (tx) => {
       const { id, customer, isPoison, delayMs, timeoutMs } = order
       await note(tx, id, 'request')
       await orders.publish(tx, 'placed', { id, customer, isPoison }, { id, delayMs })

@@ -34,7 +34,7 @@ function importer({ shop: { hf } }: Production) {
     }),
   ])
   const request = (key: string = crypto.randomUUID()) =>
-    hf.once({ key }, async (tx) => {
+    hf.once({ idempotencyKey: key }, async (tx) => {
       await topic.publish(tx, 'read', [key, PADDING])
       await job.start(tx, PADDING, { id: key })
       return PADDING

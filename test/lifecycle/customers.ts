@@ -75,7 +75,7 @@ export async function sendSignals({ ledger, shop }: Production, isDue: () => boo
 export function isRemembered({ shop }: Production, { id, customer }: Order): Promise<boolean> {
   const forgotten = new Error('the request runs again')
   return shop.hf
-    .once({ key: id, scope: customer }, () => Promise.reject(forgotten))
+    .once({ idempotencyKey: id, scope: customer }, () => Promise.reject(forgotten))
     .then(
       () => true,
       (error) => (error === forgotten ? false : error.code === 'DATA_ERASED' || Promise.reject(error)),

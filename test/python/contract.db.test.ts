@@ -66,7 +66,7 @@ describe.each(storeKinds)('on %s', (kind) => {
     describeOnceContract('TypeScript, then Python', () => ({ callers: [inTypeScript, inPython], debits }))
 
     it('compares a whole float with the same number of JavaScript', async () => {
-      await inTypeScript({ key: 'floats', input: [10, 0, 1e16, 1.5e20] }, 'first')
+      await inTypeScript({ idempotencyKey: 'floats', input: [10, 0, 1e16, 1.5e20] }, 'first')
       expect(await peer.commit('once(db, "floats", str, input=[10.0, -0.0, 1e16, 1.5e20])')).toBe('first')
     })
   })

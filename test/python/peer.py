@@ -41,7 +41,7 @@ def debit_once(request, result, fails):
         return result
 
     try:
-        return holdfast_client.once(db, request.pop("key"), work, **request)
+        return holdfast_client.once(db, request.pop("idempotencyKey"), work, **request)
     finally:
         db.commit()  # also after an error, as a caller who catches it would
 

@@ -462,7 +462,7 @@ it.each(['enable_schema_based_sharding', 'use_citus_managed_tables'])(
       const isRestored = `do $$ begin assert current_setting('citus.${setting}') = 'on'; end $$`
       await (isPrinted ? query(at, (await migrationSql(hf)) + isRestored) : hf.migrate())
       let runs = 0
-      for (let i = 0; i < 3; i++) await hf.once({ key: 'same' }, () => ++runs)
+      for (let i = 0; i < 3; i++) await hf.once({ idempotencyKey: 'same' }, () => ++runs)
       expect(runs).toBe(1)
       expect(
         await query(url, `select from pg_dist_partition where logicalrelid::text like '${schema}.%'`),
@@ -473,7 +473,7 @@ it.each(['enable_schema_based_sharding', 'use_citus_managed_tables'])(
 
 it('refuses tables from before Citus until a migration, and a distributed schema for good', async () => {
   const { schema, table } = await startCluster()
-  const write = () => open('pg', url, { schema }).once({ key: 'k' }, () => 1)
+  const write = () => open('pg', url, { schema }).once({ idempotencyKey: 'k' }, () => 1)
   const dropTriggers = () => query(url, `drop function ${schema}.holdfast_anchor cascade`)
   await open('pg', url, { schema }).migrate()
   await dropTriggers()

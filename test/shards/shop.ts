@@ -51,7 +51,7 @@ export const shopIn = (table: string) => (hf: Holdfast<Tx>) => {
   })
   const placed = (tx: Tx, order: Order) => note(tx, order, 'invoice').then(() => checkout.start(tx, order))
   const place = (order: Order) =>
-    hf.once({ key: String(order.id) }, async (tx) => {
+    hf.once({ idempotencyKey: String(order.id) }, async (tx) => {
       await note(tx, order, 'order')
       await orders.publish(tx, 'placed', order)
     })

@@ -262,7 +262,9 @@ it('refuses a new key inside a transaction on SQLite, instead of waiting for tha
   const [a] = await databases('sqlite')
   const shards = createShards({ stores: { a: a() }, ...byPrefix }, nothing)
   const { hf } = await shards.of('a1')
-  await expect(hf.once({ key: 'k' }, () => shards.of('a2'))).rejects.toThrow('a transaction is already open')
+  await expect(hf.once({ idempotencyKey: 'k' }, () => shards.of('a2'))).rejects.toThrow(
+    'a transaction is already open',
+  )
 })
 
 it('shows all stores in the metrics and the studio, also if one is down', async () => {

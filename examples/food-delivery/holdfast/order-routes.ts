@@ -12,7 +12,7 @@ export function orderRoutes(hf: Hf, begin: (tx: OwnTransaction, order: Order) =>
   return {
     async 'POST /orders'({ headers, body }) {
       const key = String(headers['idempotency-key'])
-      const result = await hf.once({ scope: 'orders', key, input: body }, async (tx) => {
+      const result = await hf.once({ scope: 'orders', idempotencyKey: key, input: body }, async (tx) => {
         const order = await insertOrder(tx, key, body as PlaceOrder)
         await begin(tx, order)
         return { orderId: order.orderId }

@@ -4,7 +4,7 @@ import { fence } from 'holdfast/lock'
 import type { Routes } from '../shared/http.ts'
 import type { Hf } from '../shared/open-holdfast.ts'
 
-export type Attempt = Pick<AttemptContext, 'epoch' | 'key' | 'signal'>
+export type Attempt = Pick<AttemptContext, 'epoch' | 'idempotencyKey' | 'signal'>
 
 /**
  * Sends an order's status to the tracking page. Each update overwrites the previous status, so late updates
@@ -14,12 +14,16 @@ export async function sendStatus(
   send: typeof fetch,
   orderId: string,
   says: string,
-  { epoch, key, signal }: Attempt,
+  { epoch, idempotencyKey, signal }: Attempt,
 ): Promise<void> {
   const token = { mode: 'exclusive', name: resourceOf(orderId), token: epoch, holder: 'place-order' } as const
   const response = await send(`http://delivery/tracking/${orderId}`, {
     method: 'PUT',
-    headers: { 'content-type': 'application/json', 'idempotency-key': key, ...fencingHeader(token) },
+    headers: {
+      'content-type': 'application/json',
+      'idempotency-key': idempotencyKey,
+      ...fencingHeader(token),
+    },
     body: JSON.stringify({ says }),
     signal,
   })
@@ -36,7 +40,7 @@ export function trackingRoutes(hf: Hf, { fenced }: { readonly fenced: boolean })
       // The key includes the token, so an update from another process does not count as a duplicate.
       const key = `${headers['idempotency-key']}/${lock.token}`
       try {
-        await hf.once({ scope: 'tracking', key }, async (tx) => {
+        await hf.once({ scope: 'tracking', idempotencyKey: key }, async (tx) => {
           // Reject the update if another process has taken over the saga.
           if (fenced) await fence(hf, tx, lock)
           await tx.execute(

@@ -1,3 +1,4 @@
+import { randomUUID } from 'node:crypto'
 import type { OwnTransaction } from 'holdfast'
 import type { HttpStep } from 'holdfast/http'
 import { barrierOf, internalsOf, type Participant, stepRoute } from '../fault-hooks.ts'
@@ -33,7 +34,12 @@ function withoutDeduplication(participant: Participant): Participant {
         async (tx) =>
           ({
             kind: 'done',
-            result: await work(tx, { ...call, forward: undefined, signal: tx.signal }),
+            result: await work(tx, {
+              ...call,
+              idempotencyKey: randomUUID(),
+              forward: undefined,
+              signal: tx.signal,
+            }),
           }) as never,
         options,
       ),

@@ -383,7 +383,11 @@ begin
     union all select coalesce(saga_key, '') from "holdfast"."holdfast_saga" where held_epoch is not null and phase <> 'forward' and name = saga_name
   );
 end $$;
-CREATE FUNCTION holdfast.holdfast_start(name text, input jsonb DEFAULT NULL::jsonb, id text DEFAULT NULL::text, delay_ms bigint DEFAULT NULL::bigint, priority integer DEFAULT NULL::integer, timeout_ms bigint DEFAULT NULL::bigint, due_at timestamp with time zone DEFAULT NULL::timestamp with time zone) RETURNS text
+CREATE FUNCTION holdfast.holdfast_start(name text, input json, id text DEFAULT NULL::text, delay_ms bigint DEFAULT NULL::bigint, priority integer DEFAULT NULL::integer, timeout_ms bigint DEFAULT NULL::bigint, due_at timestamp with time zone DEFAULT NULL::timestamp with time zone) RETURNS text
+    LANGUAGE sql
+    AS $$
+select "holdfast"."holdfast_start"(name, input::jsonb, id, delay_ms, priority, timeout_ms, due_at) $$;
+CREATE FUNCTION holdfast.holdfast_start(name text, input jsonb, id text DEFAULT NULL::text, delay_ms bigint DEFAULT NULL::bigint, priority integer DEFAULT NULL::integer, timeout_ms bigint DEFAULT NULL::bigint, due_at timestamp with time zone DEFAULT NULL::timestamp with time zone) RETURNS text
     LANGUAGE plpgsql
     AS $$
 declare
@@ -398,6 +402,10 @@ begin
     values (random_id, now_ms, name, id, input::text, priority, delay_ms, timeout_ms);
   return coalesce(id, random_id);
 end $$;
+CREATE FUNCTION holdfast.holdfast_start(name text, input text DEFAULT NULL::text, id text DEFAULT NULL::text, delay_ms bigint DEFAULT NULL::bigint, priority integer DEFAULT NULL::integer, timeout_ms bigint DEFAULT NULL::bigint, due_at timestamp with time zone DEFAULT NULL::timestamp with time zone) RETURNS text
+    LANGUAGE sql
+    AS $$
+select "holdfast"."holdfast_start"(name, input::jsonb, id, delay_ms, priority, timeout_ms, due_at) $$;
 SET default_tablespace = '';
 SET default_table_access_method = heap;
 CREATE TABLE holdfast.holdfast_audit (
@@ -875,234 +883,234 @@ INSERT INTO holdfast.holdfast_consumer VALUES
 	('tickets', 'kitchen', 'kitchen', 0, NULL, NULL),
 	('replies', 'sagas', 'sagas', 0, NULL, NULL);
 INSERT INTO holdfast.holdfast_dead_letter VALUES
-	('df2b7a46-6400-47c9-b162-a3ecce08e93a', 'inbox/billing', 7, 1, 0, NULL, 0, 1798569343501, 1798569340335, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+	('6c447436-3010-4aa3-8c85-99d7a9ce2912', 'inbox/billing', 7, 1, 0, NULL, 0, 1798569657770, 1798569657091, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 INSERT INTO holdfast.holdfast_fence VALUES
-	('import', 1798569346629000, 'host:14697:8:015e7671-9657/1');
+	('import', 1798569658347000, 'host:22328:8:730f33d6-26a3/1');
 INSERT INTO holdfast.holdfast_heartbeat VALUES
-	('4ebebd34-79d5-4e9f-8706-b8e01cb69aad', 1, 1798569349355, 10000),
-	('5879373f-e615-4f19-9a13-74272019238b', 3, 1798569353929, 10000),
-	('878d8604-91aa-438a-bebd-74776eb3f2d9', 4, 1798569356972, 10000);
+	('cb028419-4700-4fc2-8f74-2d914c05fa2b', 1, 1798569666461, 10000),
+	('270f9ccb-78f2-466e-ace1-3a00a72a88a1', 3, 1798569667397, 10000),
+	('753eb56b-80c0-4fb0-af7a-a021407f431c', 3, 1798569668460, 10000);
 INSERT INTO holdfast.holdfast_history VALUES
-	(1115, 29976155, 0, 0, 0);
+	(1120, 29976160, 0, 0, 0);
 INSERT INTO holdfast.holdfast_id_counter VALUES
 	('ids', 1, 4096);
 INSERT INTO holdfast.holdfast_idempotency_record VALUES
-	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798569340251, 315360000000),
-	('inbox/billing', 'handled', 'orders', 1, NULL, 1798569343277, 315360000000),
-	('inbox/billing', 'dead', 'orders', 1, NULL, 1798569343422, 315360000000),
-	('inbox/kitchen', 'cancelled~179ourhsi8/cook:do', 'tickets', 1, NULL, 1798569343557, 604800000),
-	('participant/messages', 'cancelled~179ourhsi8', '', 0, NULL, 1798569343624, 315360000000),
-	('participant/messages', 'cancelled~179ourhsi8', 'cook/do', 0, NULL, 1798569343624, 315360000000),
-	('inbox/kitchen', 'asking~gna6znoaj/cook:do', 'tickets', 1, NULL, 1798569343920, 604800000),
-	('participant/messages', 'asking~gna6znoaj', '', 0, NULL, 1798569344068, 315360000000),
-	('participant/messages', 'asking~gna6znoaj', 'cook/do', 0, NULL, 1798569344068, 315360000000);
+	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798569657070, 315360000000),
+	('inbox/billing', 'handled', 'orders', 1, NULL, 1798569657727, 315360000000),
+	('inbox/billing', 'dead', 'orders', 1, NULL, 1798569657753, 315360000000),
+	('inbox/kitchen', 'asking~1qgyevd7i/cook:do', 'tickets', 1, NULL, 1798569657824, 604800000),
+	('participant/messages', 'asking~1qgyevd7i', '', 0, NULL, 1798569657830, 315360000000),
+	('participant/messages', 'asking~1qgyevd7i', 'cook/do', 0, NULL, 1798569657830, 315360000000),
+	('inbox/kitchen', 'cancelled~2adnj3dc52/cook:do', 'tickets', 1, NULL, 1798569657882, 604800000),
+	('participant/messages', 'cancelled~2adnj3dc52', '', 0, NULL, 1798569657888, 315360000000),
+	('participant/messages', 'cancelled~2adnj3dc52', 'cook/do', 0, NULL, 1798569657888, 315360000000);
 INSERT INTO holdfast.holdfast_inbox_parked VALUES
-	('inbox/billing', 'orders', 1, 'key parked', 1798569341868001, 2, 1798569340995, 1798653870622, '1798569340350', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
-	('inbox/billing', 'orders', 1, 'key parked', 1798569341868002, 1, 1798569340995, 1798569343699, '1798569340354', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
+	('inbox/billing', 'orders', 1, 'key parked', 1798569657471001, 2, 1798569657334, 1798641433550, '1798569657094', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
+	('inbox/billing', 'orders', 1, 'key parked', 1798569657471002, 1, 1798569657334, 1798569657818, '1798569657095', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
 INSERT INTO holdfast.holdfast_inbox_session VALUES
-	('inbox/billing/orders', 3, 'host:14697:11:015e7671-9657'),
-	('inbox/billing/orders', 4, 'host:14697:11:015e7671-9657'),
-	('inbox/billing/orders', 0, 'host:14697:11:015e7671-9657'),
-	('inbox/billing/orders', 2, 'host:14697:11:015e7671-9657'),
-	('inbox/billing/orders', 1, 'host:14697:11:015e7671-9657'),
-	('inbox/billing/orders', 5, 'host:14697:11:015e7671-9657'),
-	('inbox/billing/orders', 6, 'host:14697:11:015e7671-9657'),
-	('inbox/billing/orders', 7, 'host:14697:11:015e7671-9657'),
-	('inbox/kitchen/tickets', 0, 'host:14697:12:015e7671-9657'),
-	('inbox/kitchen/tickets', 1, 'host:14697:12:015e7671-9657'),
-	('inbox/kitchen/tickets', 4, 'host:14697:12:015e7671-9657'),
-	('inbox/kitchen/tickets', 3, 'host:14697:12:015e7671-9657'),
-	('inbox/kitchen/tickets', 2, 'host:14697:12:015e7671-9657'),
-	('inbox/kitchen/tickets', 6, 'host:14697:12:015e7671-9657'),
-	('inbox/kitchen/tickets', 7, 'host:14697:12:015e7671-9657'),
-	('inbox/sagas/replies', 1, 'host:14697:13:015e7671-9657'),
-	('inbox/kitchen/tickets', 5, 'host:14697:12:015e7671-9657'),
-	('inbox/sagas/replies', 0, 'host:14697:13:015e7671-9657'),
-	('inbox/sagas/replies', 2, 'host:14697:13:015e7671-9657'),
-	('inbox/sagas/replies', 5, 'host:14697:13:015e7671-9657'),
-	('inbox/sagas/replies', 3, 'host:14697:13:015e7671-9657'),
-	('inbox/sagas/replies', 4, 'host:14697:13:015e7671-9657'),
-	('inbox/sagas/replies', 6, 'host:14697:13:015e7671-9657'),
-	('inbox/sagas/replies', 7, 'host:14697:13:015e7671-9657');
+	('inbox/billing/orders', 7, 'host:22328:11:730f33d6-26a3'),
+	('inbox/billing/orders', 0, 'host:22328:11:730f33d6-26a3'),
+	('inbox/billing/orders', 4, 'host:22328:11:730f33d6-26a3'),
+	('inbox/billing/orders', 5, 'host:22328:11:730f33d6-26a3'),
+	('inbox/billing/orders', 2, 'host:22328:11:730f33d6-26a3'),
+	('inbox/billing/orders', 3, 'host:22328:11:730f33d6-26a3'),
+	('inbox/billing/orders', 1, 'host:22328:11:730f33d6-26a3'),
+	('inbox/billing/orders', 6, 'host:22328:11:730f33d6-26a3'),
+	('inbox/kitchen/tickets', 5, 'host:22328:12:730f33d6-26a3'),
+	('inbox/kitchen/tickets', 6, 'host:22328:12:730f33d6-26a3'),
+	('inbox/kitchen/tickets', 4, 'host:22328:12:730f33d6-26a3'),
+	('inbox/kitchen/tickets', 2, 'host:22328:12:730f33d6-26a3'),
+	('inbox/kitchen/tickets', 0, 'host:22328:12:730f33d6-26a3'),
+	('inbox/kitchen/tickets', 1, 'host:22328:12:730f33d6-26a3'),
+	('inbox/kitchen/tickets', 3, 'host:22328:12:730f33d6-26a3'),
+	('inbox/kitchen/tickets', 7, 'host:22328:12:730f33d6-26a3'),
+	('inbox/sagas/replies', 2, 'host:22328:13:730f33d6-26a3'),
+	('inbox/sagas/replies', 3, 'host:22328:13:730f33d6-26a3'),
+	('inbox/sagas/replies', 1, 'host:22328:13:730f33d6-26a3'),
+	('inbox/sagas/replies', 0, 'host:22328:13:730f33d6-26a3'),
+	('inbox/sagas/replies', 4, 'host:22328:13:730f33d6-26a3'),
+	('inbox/sagas/replies', 5, 'host:22328:13:730f33d6-26a3'),
+	('inbox/sagas/replies', 7, 'host:22328:13:730f33d6-26a3'),
+	('inbox/sagas/replies', 6, 'host:22328:13:730f33d6-26a3');
 INSERT INTO holdfast.holdfast_lease VALUES
-	('drained', 'inbox/mail/orders', 'drain', 1, 1798569340099, 600000, NULL),
-	('drained', 'outbox/default', 'drain', 1, 1798569340099, 600000, NULL),
-	('inbox/mail/orders', '0', 'host:14697:2:015e7671-9657', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '1', 'host:14697:2:015e7671-9657', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '2', 'host:14697:2:015e7671-9657', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '5', 'host:14697:2:015e7671-9657', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '3', 'host:14697:2:015e7671-9657', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '4', 'host:14697:2:015e7671-9657', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '6', 'host:14697:2:015e7671-9657', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '7', 'host:14697:2:015e7671-9657', 1, 0, 10000, NULL),
-	('inbox/billing/orders', '0', 'host:14697:11:015e7671-9657', 2, 1798569357119, 10000, NULL),
-	('inbox/billing/orders', '1', 'host:14697:11:015e7671-9657', 2, 1798569357119, 10000, NULL),
-	('inbox/kitchen/tickets', '0', 'host:14697:12:015e7671-9657', 2, 1798569357206, 10000, NULL),
-	('inbox/kitchen/tickets', '1', 'host:14697:12:015e7671-9657', 2, 1798569357206, 10000, NULL),
-	('inbox/kitchen/tickets', '2', 'host:14697:12:015e7671-9657', 2, 1798569357206, 10000, NULL),
-	('inbox/kitchen/tickets', '3', 'host:14697:12:015e7671-9657', 2, 1798569357206, 10000, NULL),
-	('drained', 'inbox/billing/orders', 'drain', 1, 1798569344640, 600000, NULL),
-	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798569344640, 600000, NULL),
-	('drained', 'inbox/sagas/replies', 'drain', 1, 1798569344640, 600000, NULL),
-	('drained', 'saga/checkout', 'drain', 1, 1798569344640, 600000, NULL),
-	('drained', 'saga/child', 'drain', 1, 1798569344640, 600000, NULL),
-	('drained', 'saga/index', 'drain', 1, 1798569344640, 600000, NULL),
-	('drained', 'saga/report', 'drain', 1, 1798569344640, 600000, NULL),
-	('inbox/kitchen/tickets', '4', 'host:14697:12:015e7671-9657', 2, 1798569357206, 10000, NULL),
-	('inbox/kitchen/tickets', '5', 'host:14697:12:015e7671-9657', 2, 1798569357207, 10000, NULL),
-	('inbox/kitchen/tickets', '6', 'host:14697:12:015e7671-9657', 2, 1798569357207, 10000, NULL),
-	('inbox/kitchen/tickets', '7', 'host:14697:12:015e7671-9657', 2, 1798569357207, 10000, NULL),
-	('inbox/sagas/replies', '0', 'host:14697:13:015e7671-9657', 2, 1798569357154, 10000, NULL),
-	('inbox/sagas/replies', '1', 'host:14697:13:015e7671-9657', 2, 1798569357154, 10000, NULL),
-	('inbox/sagas/replies', '2', 'host:14697:13:015e7671-9657', 2, 1798569357154, 10000, NULL),
-	('inbox/sagas/replies', '3', 'host:14697:13:015e7671-9657', 2, 1798569357154, 10000, NULL),
-	('inbox/sagas/replies', '4', 'host:14697:13:015e7671-9657', 2, 1798569357154, 10000, NULL),
-	('inbox/sagas/replies', '5', 'host:14697:13:015e7671-9657', 2, 1798569357154, 10000, NULL),
-	('inbox/sagas/replies', '6', 'host:14697:13:015e7671-9657', 2, 1798569357154, 10000, NULL),
-	('inbox/sagas/replies', '7', 'host:14697:13:015e7671-9657', 2, 1798569357154, 10000, NULL),
-	('inbox/billing/orders', '2', 'host:14697:11:015e7671-9657', 2, 1798569357119, 10000, NULL),
-	('inbox/billing/orders', '3', 'host:14697:11:015e7671-9657', 2, 1798569357119, 10000, NULL),
-	('inbox/billing/orders', '4', 'host:14697:11:015e7671-9657', 2, 1798569357119, 10000, NULL),
-	('inbox/billing/orders', '5', 'host:14697:11:015e7671-9657', 2, 1798569357119, 10000, NULL),
-	('inbox/billing/orders', '6', 'host:14697:11:015e7671-9657', 2, 1798569357119, 10000, NULL),
-	('inbox/billing/orders', '7', 'host:14697:11:015e7671-9657', 2, 1798569357119, 10000, NULL),
-	('drained', 'schedule/report', 'drain', 1, 1798569344641, 600000, NULL),
-	('saga-runners/members', 'host:14697:9:015e7671-9657', 'host:14697:9:015e7671-9657', 1, 1798569356970, 10000, NULL),
-	('outbox/default/members', 'host:14697:10:015e7671-9657', 'host:14697:10:015e7671-9657', 1, 1798569356989, 10000, NULL),
-	('outbox/default', 'mover', 'host:14697:10:015e7671-9657', 1, 1798569357199, 10000, NULL),
-	('inbox/billing/orders/members', 'host:14697:11:015e7671-9657', 'host:14697:11:015e7671-9657', 1, 1798569356992, 10000, NULL),
-	('inbox/sagas/replies/members', 'host:14697:13:015e7671-9657', 'host:14697:13:015e7671-9657', 1, 1798569357028, 10000, NULL),
-	('inbox/kitchen/tickets/members', 'host:14697:12:015e7671-9657', 'host:14697:12:015e7671-9657', 1, 1798569357031, 10000, NULL);
+	('drained', 'inbox/mail/orders', 'drain', 1, 1798569657010, 600000, NULL),
+	('drained', 'outbox/default', 'drain', 1, 1798569657010, 600000, NULL),
+	('inbox/mail/orders', '6', 'host:22328:2:730f33d6-26a3', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '7', 'host:22328:2:730f33d6-26a3', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '0', 'host:22328:2:730f33d6-26a3', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '1', 'host:22328:2:730f33d6-26a3', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '2', 'host:22328:2:730f33d6-26a3', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '3', 'host:22328:2:730f33d6-26a3', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '4', 'host:22328:2:730f33d6-26a3', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '5', 'host:22328:2:730f33d6-26a3', 1, 0, 10000, NULL),
+	('outbox/default', 'mover', 'host:22328:10:730f33d6-26a3', 1, 1798569668471, 10000, NULL),
+	('outbox/default/members', 'host:22328:10:730f33d6-26a3', 'host:22328:10:730f33d6-26a3', 1, 1798569668437, 10000, NULL),
+	('inbox/kitchen/tickets/members', 'host:22328:12:730f33d6-26a3', 'host:22328:12:730f33d6-26a3', 1, 1798569668457, 10000, NULL),
+	('inbox/billing/orders', '0', 'host:22328:11:730f33d6-26a3', 2, 1798569668461, 10000, NULL),
+	('inbox/billing/orders', '1', 'host:22328:11:730f33d6-26a3', 2, 1798569668461, 10000, NULL),
+	('inbox/billing/orders', '2', 'host:22328:11:730f33d6-26a3', 2, 1798569668461, 10000, NULL),
+	('inbox/billing/orders', '3', 'host:22328:11:730f33d6-26a3', 2, 1798569668461, 10000, NULL),
+	('inbox/billing/orders', '4', 'host:22328:11:730f33d6-26a3', 2, 1798569668461, 10000, NULL),
+	('inbox/billing/orders', '5', 'host:22328:11:730f33d6-26a3', 2, 1798569668461, 10000, NULL),
+	('inbox/billing/orders', '6', 'host:22328:11:730f33d6-26a3', 2, 1798569668461, 10000, NULL),
+	('inbox/billing/orders', '7', 'host:22328:11:730f33d6-26a3', 2, 1798569668461, 10000, NULL),
+	('inbox/sagas/replies', '0', 'host:22328:13:730f33d6-26a3', 2, 1798569668571, 10000, NULL),
+	('inbox/sagas/replies', '1', 'host:22328:13:730f33d6-26a3', 2, 1798569668571, 10000, NULL),
+	('inbox/sagas/replies', '2', 'host:22328:13:730f33d6-26a3', 2, 1798569668571, 10000, NULL),
+	('inbox/sagas/replies', '3', 'host:22328:13:730f33d6-26a3', 2, 1798569668571, 10000, NULL),
+	('inbox/sagas/replies', '4', 'host:22328:13:730f33d6-26a3', 2, 1798569668571, 10000, NULL),
+	('inbox/sagas/replies', '5', 'host:22328:13:730f33d6-26a3', 2, 1798569668571, 10000, NULL),
+	('inbox/sagas/replies', '6', 'host:22328:13:730f33d6-26a3', 2, 1798569668571, 10000, NULL),
+	('inbox/sagas/replies', '7', 'host:22328:13:730f33d6-26a3', 2, 1798569668571, 10000, NULL),
+	('drained', 'inbox/billing/orders', 'drain', 1, 1798569658112, 600000, NULL),
+	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798569658112, 600000, NULL),
+	('drained', 'inbox/sagas/replies', 'drain', 1, 1798569658112, 600000, NULL),
+	('drained', 'saga/checkout', 'drain', 1, 1798569658112, 600000, NULL),
+	('drained', 'saga/child', 'drain', 1, 1798569658112, 600000, NULL),
+	('drained', 'saga/index', 'drain', 1, 1798569658112, 600000, NULL),
+	('drained', 'saga/report', 'drain', 1, 1798569658112, 600000, NULL),
+	('drained', 'schedule/report', 'drain', 1, 1798569658112, 600000, NULL),
+	('inbox/billing/orders/members', 'host:22328:11:730f33d6-26a3', 'host:22328:11:730f33d6-26a3', 1, 1798569668437, 10000, NULL),
+	('saga-runners/members', 'host:22328:9:730f33d6-26a3', 'host:22328:9:730f33d6-26a3', 1, 1798569668440, 10000, NULL),
+	('inbox/sagas/replies/members', 'host:22328:13:730f33d6-26a3', 'host:22328:13:730f33d6-26a3', 1, 1798569668500, 10000, NULL),
+	('inbox/kitchen/tickets', '0', 'host:22328:12:730f33d6-26a3', 2, 1798569668517, 10000, NULL),
+	('inbox/kitchen/tickets', '1', 'host:22328:12:730f33d6-26a3', 2, 1798569668517, 10000, NULL),
+	('inbox/kitchen/tickets', '2', 'host:22328:12:730f33d6-26a3', 2, 1798569668517, 10000, NULL),
+	('inbox/kitchen/tickets', '3', 'host:22328:12:730f33d6-26a3', 2, 1798569668517, 10000, NULL),
+	('inbox/kitchen/tickets', '4', 'host:22328:12:730f33d6-26a3', 2, 1798569668517, 10000, NULL),
+	('inbox/kitchen/tickets', '5', 'host:22328:12:730f33d6-26a3', 2, 1798569668517, 10000, NULL),
+	('inbox/kitchen/tickets', '6', 'host:22328:12:730f33d6-26a3', 2, 1798569668517, 10000, NULL),
+	('inbox/kitchen/tickets', '7', 'host:22328:12:730f33d6-26a3', 2, 1798569668517, 10000, NULL);
 INSERT INTO holdfast.holdfast_lock VALUES
-	('import', 1798569346629000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:14697:8:015e7671-9657/1", "leftMs": 5000}]', 1798569346629);
+	('import', 1798569658347000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:22328:8:730f33d6-26a3/1", "leftMs": 5000}]', 1798569658347);
 INSERT INTO holdfast.holdfast_outbox VALUES
-	('replica', 6, 0, 7, 1798569348006, NULL, 'db7f420e-968a-4921-85d8-15b2464cbbc9', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2c3164b33-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798569347888001]],"alive":[["berlin",1798569347888001,{"at":"01a2c3164b33-0000-berlin","value":"soup"}]]}}', NULL),
-	('default', 9, 1, 8, 1798569348007, NULL, '8502f877-97ae-40eb-940f-e55eb0c7e005', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
+	('replica', 6, 0, 7, 1798569658720, NULL, '1bc1eecc-0196-4d0b-b598-6a4ca9c35a87', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2c31b0946-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798569658695001]],"alive":[["berlin",1798569658695001,{"at":"01a2c31b0946-0000-berlin","value":"soup"}]]}}', NULL),
+	('default', 9, 1, 8, 1798569658721, NULL, '29cd8ea6-e119-4039-a2c7-9d8a37573d3d', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_outbox_floor VALUES
-	('default', 3, '1798569337.66758 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
+	('default', 2, '1798569655.82569 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
 INSERT INTO holdfast.holdfast_outbox_later VALUES
-	(1, 'default', 13, 1798655740358, 1798569340358, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
+	(1, 'default', 13, 1798656057097, 1798569657097, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_queue_group VALUES
-	(51691855368724, 'orders', 'mail', 8),
-	(121515639395266, 'tickets', 'kitchen', 8),
-	(73389741947014, 'orders', 'billing', 8),
-	(73383370981971, 'replies', 'sagas', 8);
+	(47319262094703, 'orders', 'mail', 8),
+	(98332832305550, 'orders', 'billing', 8),
+	(47767999634544, 'tickets', 'kitchen', 8),
+	(77463404644334, 'replies', 'sagas', 8);
 INSERT INTO holdfast.holdfast_queue_head VALUES
 	(1, 6, NULL);
 INSERT INTO holdfast.holdfast_queue_message VALUES
-	(0, 1798569340309, 1798569340995, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
-	(1, 1798569340335, 1798569340995, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
-	(2, 1798569340350, 1798569340995, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
-	(3, 1798569340354, 1798569340995, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
-	(4, 1798569343402, 1798569343418, 15, 0, 'tickets', 'cancelled~179ourhsi8/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~179ourhsi8","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
-	(5, 1798569343631, 1798569343678, 11, 0, 'tickets', 'asking~gna6znoaj/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~gna6znoaj","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+	(0, 1798569657085, 1798569657334, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
+	(1, 1798569657091, 1798569657334, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
+	(2, 1798569657094, 1798569657334, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
+	(3, 1798569657095, 1798569657334, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
+	(4, 1798569657773, 1798569657781, 11, 0, 'tickets', 'asking~1qgyevd7i/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~1qgyevd7i","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
+	(5, 1798569657865, 1798569657876, 15, 0, 'tickets', 'cancelled~2adnj3dc52/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~2adnj3dc52","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 INSERT INTO holdfast.holdfast_queue_pending VALUES
-	(51691855368724, 0, 1798569340995, 5),
-	(51691855368724, 1, 1798569340995, 7),
-	(51691855368724, 2, 1798569340995, 1),
-	(51691855368724, 3, 1798569340995, 1);
+	(47319262094703, 0, 1798569657334, 5),
+	(47319262094703, 1, 1798569657334, 7),
+	(47319262094703, 2, 1798569657334, 1),
+	(47319262094703, 3, 1798569657334, 1);
 INSERT INTO holdfast.holdfast_queue_topic VALUES
-	('tickets', 0, 0),
 	('orders', 0, 0),
+	('tickets', 0, 0),
 	('replies', 0, 0);
 INSERT INTO holdfast.holdfast_replica_change VALUES
-	(301, 1, 50238310624);
+	(301, 1, 736746700151);
 INSERT INTO holdfast.holdfast_replica_member VALUES
 	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_replica_record VALUES
-	('cart', 'ada', '[["berlin",1798569347888001]]', '[["berlin",1798569347888001,{"at":"01a2c3164b33-0000-berlin","value":"soup"}]]', 0, 20686664205384, 37433633655008, 1798569347918, 0);
+	('cart', 'ada', '[["berlin",1798569658695001]]', '[["berlin",1798569658695001,{"at":"01a2c31b0946-0000-berlin","value":"soup"}]]', 0, 20686664205384, 157966909472119, 1798569658697, 0);
 INSERT INTO holdfast.holdfast_saga VALUES
-	(228652765040976, 1798569340522, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798655740522, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(66842233486922, 1798569340526, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, '02d2605e-fb91-4e51-8b12-351f26cb1292', 'index', NULL, NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798655740544, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(106824779192285, 1798569340454, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798569343189, 1798569342313, 1, 'host:14697:3:015e7671-9657', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(93389791645593, 1798569340401, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798655743122, 1798569343190, 1798569342313, 1, 'host:14697:3:015e7671-9657', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(122067106438544, 1798569340469, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798569343440, 1798569342313, 1, 'host:14697:3:015e7671-9657', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(42195465624859, 1798569340482, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798629312955, 1798569343362, 1798569342313, 1, 'host:14697:3:015e7671-9657', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(40638690066146, 1798569340458, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798569343561, 1798569342313, 1, 'host:14697:3:015e7671-9657', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(46962324805051, 1798569340464, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798569343561, 1798569342312, 1, 'host:14697:3:015e7671-9657', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(62672007421603, 1798569340444, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798569343561, 1798569342313, 1, 'host:14697:3:015e7671-9657', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(34711016256836, 1798569340387, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798569342313, 1, 'host:14697:3:015e7671-9657', NULL, 1798569343614, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(136231152177943, 1798569340517, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798569342313, 1, 'host:14697:3:015e7671-9657', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
-	(100221340409882, 1798569343264, NULL, 62672007421603, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798655743621, 1798569343656, 1798569343589, 1, 'host:14697:3:015e7671-9657', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(100126197828561, 1798569340496, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798618096827, 1798569343680, 1798569342313, 1, 'host:14697:3:015e7671-9657', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
-	(105940588310290, 1798569347810, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798569347810, NULL, 1798569347810, 1, 'host:14697:9:015e7671-9657', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(48069615186637, 1798569347954, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798569347954, NULL, 1798569347954, 1, 'host:14697:9:015e7671-9657', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
+	(138636865892212, 1798569657130, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798656057130, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(166850980838403, 1798569657143, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, '54f51115-90e8-4e73-80a8-d1c2a26ca8a4', 'index', NULL, NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798656057147, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(194364715955751, 1798569657110, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798569657711, 1798569657524, 1, 'host:22328:3:730f33d6-26a3', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(168596376868885, 1798569657105, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798656057701, 1798569657704, 1798569657524, 1, 'host:22328:3:730f33d6-26a3', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(107006512710477, 1798569657113, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798569657723, 1798569657524, 1, 'host:22328:3:730f33d6-26a3', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(6067688245481, 1798569657108, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798569657769, 1798569657524, 1, 'host:22328:3:730f33d6-26a3', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(4895487519390, 1798569657116, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798569657762, 1798569657494, 1, 'host:22328:3:730f33d6-26a3', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(96620407159453, 1798569657733, NULL, 6067688245481, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798656057801, 1798569657797, 1798569657777, 1, 'host:22328:3:730f33d6-26a3', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(206289101066985, 1798569657102, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798569657524, 1, 'host:22328:3:730f33d6-26a3', NULL, 1798569657803, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(146861320520914, 1798569657122, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798631258914, 1798569657853, 1798569657524, 1, 'host:22328:3:730f33d6-26a3', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
+	(35848496862744, 1798569657120, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798653794724, 1798569657852, 1798569657524, 1, 'host:22328:3:730f33d6-26a3', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(232400967056822, 1798569657118, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798569657852, 1798569657524, 1, 'host:22328:3:730f33d6-26a3', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(115077783411807, 1798569657125, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798569657524, 1, 'host:22328:3:730f33d6-26a3', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
+	(87840632265626, 1798569658658, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798569658658, NULL, 1798569658658, 1, 'host:22328:9:730f33d6-26a3', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(216321812265455, 1798569658707, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798569658707, NULL, 1798569658707, 1, 'host:22328:9:730f33d6-26a3', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
 INSERT INTO holdfast.holdfast_saga_call VALUES
-	(93389791645593, 1798569342406, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569342655, NULL),
-	(34711016256836, 1798569342406, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569342696, NULL),
-	(106824779192285, 1798569342406, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569342679, NULL),
-	(62672007421603, 1798569342406, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569342709, NULL),
-	(46962324805051, 1798569342406, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569342865, NULL),
-	(40638690066146, 1798569342406, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569342864, NULL),
-	(122067106438544, 1798569342406, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569342887, NULL),
-	(42195465624859, 1798569342406, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569342908, NULL),
-	(106824779192285, 1798569342747, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569343103, NULL),
-	(34711016256836, 1798569342758, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569343103, NULL),
-	(62672007421603, 1798569342761, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569343103, NULL),
-	(93389791645593, 1798569342785, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569343103, NULL),
-	(62672007421603, 1798569343122, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(93389791645593, 1798569343122, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798655743122, 1798569343122, NULL),
-	(40638690066146, 1798569343005, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569343399, NULL),
-	(46962324805051, 1798569343036, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569343399, NULL),
-	(46962324805051, 1798569343409, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL),
-	(34711016256836, 1798569343122, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, 1798569343490, NULL),
-	(42195465624859, 1798569343163, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798569343296}', 1798629312955, NULL, NULL),
-	(122067106438544, 1798569343141, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569343333, NULL),
-	(100126197828561, 1798569343479, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798569343479, NULL),
-	(136231152177943, 1798569343489, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798569343489, NULL),
-	(100126197828561, 1798569342406, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798569343643}', 1798618096827, 1798569343222, NULL),
-	(105940588310290, 1798569347810, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569347839, NULL),
-	(105940588310290, 1798569347842, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(136231152177943, 1798569342406, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569343227, NULL),
-	(122067106438544, 1798569343335, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL),
-	(100126197828561, 1798569343274, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569343473, NULL),
-	(136231152177943, 1798569343275, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569343473, NULL),
-	(100221340409882, 1798569343621, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798655743621, 1798569343621, NULL);
+	(206289101066985, 1798569657559, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569657626, NULL),
+	(194364715955751, 1798569657559, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569657651, NULL),
+	(168596376868885, 1798569657559, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569657621, NULL),
+	(206289101066985, 1798569657641, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569657664, NULL),
+	(107006512710477, 1798569657559, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569657670, NULL),
+	(6067688245481, 1798569657559, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569657632, NULL),
+	(194364715955751, 1798569657682, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569657705, NULL),
+	(168596376868885, 1798569657668, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569657701, NULL),
+	(168596376868885, 1798569657701, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798656057701, 1798569657701, NULL),
+	(6067688245481, 1798569657697, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569657719, NULL),
+	(107006512710477, 1798569657699, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569657719, NULL),
+	(6067688245481, 1798569657720, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(4895487519390, 1798569657559, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569657746, NULL),
+	(4895487519390, 1798569657751, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569657755, NULL),
+	(4895487519390, 1798569657756, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL),
+	(35848496862744, 1798569657559, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569657784, NULL),
+	(232400967056822, 1798569657559, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569657782, NULL),
+	(35848496862744, 1798569657796, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798569657839}', 1798653794724, NULL, NULL),
+	(232400967056822, 1798569657797, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569657840, NULL),
+	(96620407159453, 1798569657801, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798656057801, 1798569657801, NULL),
+	(146861320520914, 1798569657802, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569657806, NULL),
+	(146861320520914, 1798569657807, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798569657807, NULL),
+	(146861320520914, 1798569657559, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798569657850}', 1798631258914, 1798569657786, NULL),
+	(115077783411807, 1798569657873, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798569657873, NULL),
+	(206289101066985, 1798569657664, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, 1798569657796, NULL),
+	(115077783411807, 1798569657560, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569657789, NULL),
+	(232400967056822, 1798569657841, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL),
+	(115077783411807, 1798569657825, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569657873, NULL),
+	(87840632265626, 1798569658659, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569658667, NULL),
+	(87840632265626, 1798569658673, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_saga_runner VALUES
 	('checkout', '', '{"concurrencyPerWorker":10}'),
 	('child', '', '{"concurrencyPerWorker":10}'),
 	('index', '', '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
 	('report', '', '{"concurrencyPerWorker":10}'),
-	('checkout', 'host:14697:9:015e7671-9657', '{"concurrencyPerWorker":10}'),
-	('child', 'host:14697:9:015e7671-9657', '{"concurrencyPerWorker":10}'),
-	('index', 'host:14697:9:015e7671-9657', '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
-	('report', 'host:14697:9:015e7671-9657', '{"concurrencyPerWorker":10}');
+	('checkout', 'host:22328:9:730f33d6-26a3', '{"concurrencyPerWorker":10}'),
+	('child', 'host:22328:9:730f33d6-26a3', '{"concurrencyPerWorker":10}'),
+	('index', 'host:22328:9:730f33d6-26a3', '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
+	('report', 'host:22328:9:730f33d6-26a3', '{"concurrencyPerWorker":10}');
 INSERT INTO holdfast.holdfast_saga_schedule VALUES
-	('report', 1798569342020, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:14697:9:015e7671-9657","isFunction":true}]', NULL, NULL, 1798599600000, NULL, 1, NULL, NULL, NULL);
+	('report', 1798569657433, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:22328:9:730f33d6-26a3","isFunction":true}]', NULL, NULL, 1798599600000, NULL, 1, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_saga_signal VALUES
-	(1798569347962079, 'signalled', 40638690066146, 'checkout', 'approved', '034126bf-745f-4ed9-bbfd-216ffda5c4d3', 'null', 1798569347962, NULL),
-	(1798569347987023, 'cancelled', 122067106438544, 'checkout', '/cancel', 'c7a9bec1-2b2c-4917-bbfc-aa6e41f3e2b3', NULL, 1798569347987, NULL);
+	(1798569658709301, 'signalled', 107006512710477, 'checkout', 'approved', '049aaed7-9278-4148-8250-542305bd8b1e', 'null', 1798569658709, NULL),
+	(1798569658712813, 'cancelled', 232400967056822, 'checkout', '/cancel', '676e9bba-53e3-4325-83a5-254fec41aa28', NULL, 1798569658713, NULL);
 INSERT INTO holdfast.holdfast_schema VALUES
 	(1, 1, 1);
 INSERT INTO holdfast.holdfast_two_phase VALUES
-	('23c44e628710d88433490a09', 'a85509bd0fa3803a', 'commit', '{"bank":"7724796477263923691/5"}', '104ca54f-4bfd-44bf-acbf-2c40b834e4da', 1798569345348, 1798569345396, 1798569345586, NULL, 958, 315360000000),
-	('568d4f5480e8aabe682e4e78', 'a85509bd0fa3803a', 'commit', '{"bank":"7724796477263923691/5"}', '104ca54f-4bfd-44bf-acbf-2c40b834e4da', 1798569346071, 1798569346285, NULL, NULL, 962, 315360000000);
+	('299b4c8eb8f159d1f3c3ce5d', '130fe09533d06fdb', 'commit', '{"bank":"7724797848879961958/5"}', '3529ecea-8308-4b35-9ecc-4a6714b14f0c', 1798569658211, 1798569658217, 1798569658241, NULL, 947, 315360000000),
+	('774b475d8eccd6d7ed0a6c17', '130fe09533d06fdb', 'commit', '{"bank":"7724797848879961958/5"}', '3529ecea-8308-4b35-9ecc-4a6714b14f0c', 1798569658308, 1798569658312, NULL, NULL, 951, 315360000000);
 INSERT INTO holdfast.holdfast_two_phase_log VALUES
-	('default', 'a85509bd0fa3803a', '{"shop":"7724796477263923691/5 37667580 7724796477263923691/5 37667580","bank":"7724796477263923691/5 37667580 7724796477263923691/5 37667580"}', 0);
+	('default', '130fe09533d06fdb', '{"shop":"7724797848879961958/5 55825694 7724797848879961958/5 55825694","bank":"7724797848879961958/5 55825694 7724797848879961958/5 55825694"}', 0);
 INSERT INTO holdfast.holdfast_two_phase_receipt VALUES
-	('a85509bd0fa3803a', 'bank', 1798569345348, '23c44e628710d88433490a09');
+	('130fe09533d06fdb', 'bank', 1798569658211, '299b4c8eb8f159d1f3c3ce5d');
 INSERT INTO public.effect VALUES
 	('request', ''),
 	('sleeping reserve', ''),
 	('completed reserve', ''),
 	('parent reserve', ''),
 	('waiting reserve', ''),
-	('asking reserve', ''),
 	('signalled reserve', ''),
+	('asking reserve', ''),
+	('billing handled', ''),
 	('cancelled reserve', ''),
 	('retrying reserve', ''),
 	('compensating reserve', ''),
 	('stuck reserve', ''),
-	('billing handled', ''),
 	('completed ship', ''),
-	('cancelled cook', '["replies","cancelled~179ourhsi8","cook"]'),
-	('asking cook', '["replies","asking~gna6znoaj","cook"]'),
+	('asking cook', '["replies","asking~1qgyevd7i","cook"]'),
+	('cancelled cook', '["replies","cancelled~2adnj3dc52","cook"]'),
 	('transfer finished credit', ''),
 	('transfer finished debit', ''),
 	('transfer decided credit', ''),
 	('crashed reserve', ''),
-	('given', '{"key":"bd3a5329-f94b-87f4-8514-196807669cdf","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTY5MzQ3ODg4MDAxXV0","id":"7825488622542424286","token":"1798569346629000"}');
-SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798569337684003, true);
+	('given', '{"key":"e409d76e-c9d6-8b52-989a-22c0444c941e","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTY5NjU4Njk1MDAxXV0","id":"7825488622542424286","token":"1798569658347000"}');
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798569655842117, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_later_id_seq', 1, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_sequence_seq', 8, true);
 ALTER TABLE ONLY holdfast.holdfast_audit
@@ -1266,13 +1274,13 @@ CREATE INDEX holdfast_two_phase_finished ON holdfast.holdfast_two_phase USING bt
 CREATE INDEX holdfast_two_phase_open ON holdfast.holdfast_two_phase USING btree (log, begun_at_ms, id) WHERE (finished_at_ms IS NULL);
 CREATE TRIGGER holdfast_count AFTER INSERT OR DELETE OR UPDATE ON holdfast.holdfast_replica_record FOR EACH ROW EXECUTE FUNCTION holdfast.holdfast_replica_count();
 CREATE TRIGGER holdfast_count_all AFTER TRUNCATE ON holdfast.holdfast_replica_record FOR EACH STATEMENT EXECUTE FUNCTION holdfast.holdfast_replica_count();
-UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7724796477263923691/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
+UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7724797848879961958/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
 COMMIT;
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer decided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(a85509bd0fa3803a,bank,1798569346071,568d4f5480e8aabe682e4e78)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:a85509bd0fa3803a:568d4f5480e8aabe682e4e78:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(130fe09533d06fdb,bank,1798569658308,774b475d8eccd6d7ed0a6c17)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:130fe09533d06fdb:774b475d8eccd6d7ed0a6c17:bank';
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer undecided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(a85509bd0fa3803a,bank,1798569346368,a0144eddb024250b3a47735a)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:a85509bd0fa3803a:a0144eddb024250b3a47735a:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(130fe09533d06fdb,bank,1798569658312,fddb41a2a8975689f868fc1f)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:130fe09533d06fdb:fddb41a2a8975689f868fc1f:bank';

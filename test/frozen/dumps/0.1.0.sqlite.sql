@@ -12,53 +12,53 @@ CREATE TABLE IF NOT EXISTS "holdfast_lease" (
   heartbeat text,
   primary key (scope, name)
 ) without rowid;
-INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798569351142,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798569351142,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798569350833,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798569351142,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798569350833,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/checkout','drain',1,1798569351142,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/child','drain',1,1798569351142,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/index','drain',1,1798569351142,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/report','drain',1,1798569351142,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798569351142,600000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:14697:24:015e7671-9657',2,1798569361245,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:14697:24:015e7671-9657',2,1798569361245,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:14697:24:015e7671-9657',2,1798569361245,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:14697:24:015e7671-9657',2,1798569361245,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:14697:24:015e7671-9657',2,1798569361245,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:14697:24:015e7671-9657',2,1798569361245,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:14697:24:015e7671-9657',2,1798569361245,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:14697:24:015e7671-9657',2,1798569361245,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:14697:24:015e7671-9657','host:14697:24:015e7671-9657',1,1798569361215,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:14697:25:015e7671-9657',2,1798569361247,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:14697:25:015e7671-9657',2,1798569361247,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:14697:25:015e7671-9657',2,1798569361247,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:14697:25:015e7671-9657',2,1798569361247,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:14697:25:015e7671-9657',2,1798569361247,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:14697:25:015e7671-9657',2,1798569361247,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:14697:25:015e7671-9657',2,1798569361247,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:14697:25:015e7671-9657',2,1798569361247,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:14697:25:015e7671-9657','host:14697:25:015e7671-9657',1,1798569361217,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:14697:15:015e7671-9657',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:14697:15:015e7671-9657',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:14697:15:015e7671-9657',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:14697:15:015e7671-9657',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:14697:15:015e7671-9657',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:14697:15:015e7671-9657',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:14697:15:015e7671-9657',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:14697:15:015e7671-9657',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:14697:26:015e7671-9657',2,1798569361260,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:14697:26:015e7671-9657',2,1798569361260,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:14697:26:015e7671-9657',2,1798569361260,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:14697:26:015e7671-9657',2,1798569361260,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:14697:26:015e7671-9657',2,1798569361260,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:14697:26:015e7671-9657',2,1798569361260,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:14697:26:015e7671-9657',2,1798569361260,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:14697:26:015e7671-9657',2,1798569361260,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:14697:26:015e7671-9657','host:14697:26:015e7671-9657',1,1798569361224,10000,NULL);
-INSERT INTO holdfast_lease VALUES('outbox/default/members','host:14697:23:015e7671-9657','host:14697:23:015e7671-9657',1,1798569361208,10000,NULL);
-INSERT INTO holdfast_lease VALUES('saga-runners/members','host:14697:22:015e7671-9657','host:14697:22:015e7671-9657',1,1798569361209,10000,'078d2f3c-2462-41fa-b458-f72874f0f5f6');
+INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798569659715,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798569659715,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798569659544,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798569659715,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798569659544,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/checkout','drain',1,1798569659715,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/child','drain',1,1798569659715,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/index','drain',1,1798569659715,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/report','drain',1,1798569659715,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798569659715,600000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:22328:24:730f33d6-26a3',2,1798569669778,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:22328:24:730f33d6-26a3',2,1798569669778,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:22328:24:730f33d6-26a3',2,1798569669778,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:22328:24:730f33d6-26a3',2,1798569669778,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:22328:24:730f33d6-26a3',2,1798569669778,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:22328:24:730f33d6-26a3',2,1798569669778,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:22328:24:730f33d6-26a3',2,1798569669778,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:22328:24:730f33d6-26a3',2,1798569669778,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:22328:24:730f33d6-26a3','host:22328:24:730f33d6-26a3',1,1798569669766,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:22328:25:730f33d6-26a3',2,1798569669780,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:22328:25:730f33d6-26a3',2,1798569669780,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:22328:25:730f33d6-26a3',2,1798569669780,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:22328:25:730f33d6-26a3',2,1798569669780,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:22328:25:730f33d6-26a3',2,1798569669780,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:22328:25:730f33d6-26a3',2,1798569669780,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:22328:25:730f33d6-26a3',2,1798569669780,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:22328:25:730f33d6-26a3',2,1798569669780,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:22328:25:730f33d6-26a3','host:22328:25:730f33d6-26a3',1,1798569669773,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:22328:15:730f33d6-26a3',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:22328:15:730f33d6-26a3',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:22328:15:730f33d6-26a3',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:22328:15:730f33d6-26a3',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:22328:15:730f33d6-26a3',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:22328:15:730f33d6-26a3',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:22328:15:730f33d6-26a3',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:22328:15:730f33d6-26a3',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:22328:26:730f33d6-26a3',2,1798569669780,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:22328:26:730f33d6-26a3',2,1798569669780,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:22328:26:730f33d6-26a3',2,1798569669780,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:22328:26:730f33d6-26a3',2,1798569669780,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:22328:26:730f33d6-26a3',2,1798569669780,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:22328:26:730f33d6-26a3',2,1798569669780,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:22328:26:730f33d6-26a3',2,1798569669780,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:22328:26:730f33d6-26a3',2,1798569669780,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:22328:26:730f33d6-26a3','host:22328:26:730f33d6-26a3',1,1798569669775,10000,NULL);
+INSERT INTO holdfast_lease VALUES('outbox/default/members','host:22328:23:730f33d6-26a3','host:22328:23:730f33d6-26a3',1,1798569669765,10000,NULL);
+INSERT INTO holdfast_lease VALUES('saga-runners/members','host:22328:22:730f33d6-26a3','host:22328:22:730f33d6-26a3',1,1798569669766,10000,'d099bda7-227e-4621-96d3-b8fa17287868');
 CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   id text not null,
   beat integer not null,
@@ -66,9 +66,9 @@ CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   ttl_ms integer not null,
   primary key (id, beat)
 );
-INSERT INTO holdfast_heartbeat VALUES('b9846ce6-9821-4e10-b5da-433367b58ecd',1,1798569360745,10000);
-INSERT INTO holdfast_heartbeat VALUES('e4671569-3f86-4921-a456-64baefad09f0',4,1798569360961,10000);
-INSERT INTO holdfast_heartbeat VALUES('078d2f3c-2462-41fa-b458-f72874f0f5f6',4,1798569361209,10000);
+INSERT INTO holdfast_heartbeat VALUES('517f3843-f78b-4e4c-9fe1-398792104c28',1,1798569669517,10000);
+INSERT INTO holdfast_heartbeat VALUES('68612ab5-d5a9-4175-b337-1bf1859e44fd',4,1798569669593,10000);
+INSERT INTO holdfast_heartbeat VALUES('d099bda7-227e-4621-96d3-b8fa17287868',4,1798569669766,10000);
 CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   scope text not null,
   id text not null,
@@ -79,21 +79,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   retention_ms integer not null default 604800000,
   primary key (scope, id, phase)
 ) without rowid;
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798569351047,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798569351045,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~3vrd3nknm/cook:do','tickets',1,NULL,1798569351076,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~2mi1sn3dhy/cook:do','tickets',1,NULL,1798569351078,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798569350859,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~3vrd3nknm','',0,NULL,1798569351077,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~3vrd3nknm','cook/do',0,NULL,1798569351077,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~2mi1sn3dhy','',0,NULL,1798569351079,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~2mi1sn3dhy','cook/do',0,NULL,1798569351079,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798569659654,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798569659650,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~cp79ch9qj/cook:do','tickets',1,NULL,1798569659690,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~6w40gzfvs/cook:do','tickets',1,NULL,1798569659690,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798569659557,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~cp79ch9qj','',0,NULL,1798569659690,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~cp79ch9qj','cook/do',0,NULL,1798569659690,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~6w40gzfvs','',0,NULL,1798569659691,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~6w40gzfvs','cook/do',0,NULL,1798569659691,315360000000);
 CREATE TABLE IF NOT EXISTS "holdfast_fence" (
   resource text primary key,
   token integer not null,
   holder text not null
 ) without rowid;
-INSERT INTO holdfast_fence VALUES('import',1798569351171000,'host:14697:21:015e7671-9657/1');
+INSERT INTO holdfast_fence VALUES('import',1798569659736000,'host:22328:21:730f33d6-26a3/1');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   sequence integer primary key autoincrement,
   name text not null,
@@ -107,8 +107,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798569351330,NULL,'1c9bcba0-ca94-48ec-9940-a58f9519c95d','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2c3165897-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798569351319001]],"alive":[["berlin",1798569351319001,{"at":"01a2c3165897-0000-berlin","value":"soup"}]]}}',NULL);
-INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798569351332,NULL,'b2cd9049-5582-4eaf-97e1-141f6753833c','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798569659821,NULL,'fbdfa7b5-1c37-4e07-9b50-701ba5e904ca','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2c31b0dab-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798569659819001]],"alive":[["berlin",1798569659819001,{"at":"01a2c31b0dab-0000-berlin","value":"soup"}]]}}',NULL);
+INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798569659821,NULL,'452c3a02-c745-4fac-ac4f-f4561be676a6','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   id integer primary key autoincrement,
   name text not null,
@@ -121,7 +121,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798655750873,1798569350873,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798656059563,1798569659563,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_parked" (
   name text not null,
   partition_no integer not null,
@@ -163,7 +163,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_dead_letter" (
   cause text not null default '',
   error text
 );
-INSERT INTO holdfast_dead_letter VALUES('461bd854-44fa-47ff-acb7-c3a2ddb7358b','inbox/billing',7,1,0,NULL,0,1798569351047,1798569350864,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+INSERT INTO holdfast_dead_letter VALUES('bcc00e75-7ecf-43ee-a995-af490c5a008b','inbox/billing',7,1,0,NULL,0,1798569659654,1798569659560,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_attempt" (
   scope text not null,
   id text not null,
@@ -178,30 +178,30 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_session" (
   owner text not null,
   primary key (scope, partition_no)
 );
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:14697:24:015e7671-9657');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:14697:24:015e7671-9657');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:14697:24:015e7671-9657');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:14697:24:015e7671-9657');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:14697:24:015e7671-9657');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:14697:24:015e7671-9657');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:14697:24:015e7671-9657');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:14697:24:015e7671-9657');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:14697:25:015e7671-9657');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:14697:25:015e7671-9657');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:14697:25:015e7671-9657');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:14697:25:015e7671-9657');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:14697:25:015e7671-9657');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:14697:25:015e7671-9657');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:14697:25:015e7671-9657');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:14697:25:015e7671-9657');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:14697:26:015e7671-9657');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:14697:26:015e7671-9657');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:14697:26:015e7671-9657');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:14697:26:015e7671-9657');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:14697:26:015e7671-9657');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:14697:26:015e7671-9657');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:14697:26:015e7671-9657');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:14697:26:015e7671-9657');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:22328:24:730f33d6-26a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:22328:24:730f33d6-26a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:22328:24:730f33d6-26a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:22328:24:730f33d6-26a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:22328:24:730f33d6-26a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:22328:24:730f33d6-26a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:22328:24:730f33d6-26a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:22328:24:730f33d6-26a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:22328:25:730f33d6-26a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:22328:25:730f33d6-26a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:22328:25:730f33d6-26a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:22328:25:730f33d6-26a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:22328:25:730f33d6-26a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:22328:25:730f33d6-26a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:22328:25:730f33d6-26a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:22328:25:730f33d6-26a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:22328:26:730f33d6-26a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:22328:26:730f33d6-26a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:22328:26:730f33d6-26a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:22328:26:730f33d6-26a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:22328:26:730f33d6-26a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:22328:26:730f33d6-26a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:22328:26:730f33d6-26a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:22328:26:730f33d6-26a3');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   scope text not null,
   topic text not null,
@@ -220,8 +220,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   request text,
   primary key (message_id, scope, topic)
 );
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798569350990001,2,1798569350983,1798622789478,'1798569350865','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798569350990002,1,1798569350983,1798569351045,'1798569350872','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798569659614001,2,1798569659612,1798643252441,'1798569659561','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798569659614002,1,1798569659612,1798569659651,'1798569659561','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_head" (
   id integer primary key,
   next_offset integer not null default 0,
@@ -243,10 +243,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_group" (
   partitions integer not null,
   unique (topic, group_name)
 );
-INSERT INTO holdfast_queue_group VALUES(33541179499644,'orders','billing',8);
-INSERT INTO holdfast_queue_group VALUES(93079326841861,'replies','sagas',8);
-INSERT INTO holdfast_queue_group VALUES(99862826470030,'tickets','kitchen',8);
-INSERT INTO holdfast_queue_group VALUES(108174769294467,'orders','mail',8);
+INSERT INTO holdfast_queue_group VALUES(13683329972597,'tickets','kitchen',8);
+INSERT INTO holdfast_queue_group VALUES(106690723534941,'orders','billing',8);
+INSERT INTO holdfast_queue_group VALUES(113424835840788,'orders','mail',8);
+INSERT INTO holdfast_queue_group VALUES(131095695986363,'replies','sagas',8);
 CREATE TABLE IF NOT EXISTS "holdfast_consumer" (
   topic text not null,
   name text not null,
@@ -273,12 +273,12 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_message" (
   headers text,
   primary key (topic, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_message VALUES(0,1798569350864,1798569350983,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(1,1798569350864,1798569350983,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(2,1798569350865,1798569350983,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(3,1798569350872,1798569350983,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(4,1798569351059,1798569351073,11,0,'tickets','asking~3vrd3nknm/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~3vrd3nknm","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
-INSERT INTO holdfast_queue_message VALUES(5,1798569351059,1798569351073,15,0,'tickets','cancelled~2mi1sn3dhy/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~2mi1sn3dhy","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(0,1798569659559,1798569659612,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(1,1798569659560,1798569659612,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(2,1798569659561,1798569659612,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(3,1798569659561,1798569659612,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(4,1798569659676,1798569659688,11,0,'tickets','asking~cp79ch9qj/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~cp79ch9qj","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(5,1798569659676,1798569659688,15,0,'tickets','cancelled~6w40gzfvs/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~6w40gzfvs","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   group_id integer not null,
   log_offset integer not null,
@@ -286,10 +286,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   partition_no integer not null,
   primary key (group_id, partition_no, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_pending VALUES(108174769294467,2,1798569350983,1);
-INSERT INTO holdfast_queue_pending VALUES(108174769294467,3,1798569350983,1);
-INSERT INTO holdfast_queue_pending VALUES(108174769294467,0,1798569350983,5);
-INSERT INTO holdfast_queue_pending VALUES(108174769294467,1,1798569350983,7);
+INSERT INTO holdfast_queue_pending VALUES(113424835840788,2,1798569659612,1);
+INSERT INTO holdfast_queue_pending VALUES(113424835840788,3,1798569659612,1);
+INSERT INTO holdfast_queue_pending VALUES(113424835840788,0,1798569659612,5);
+INSERT INTO holdfast_queue_pending VALUES(113424835840788,1,1798569659612,7);
 CREATE TABLE IF NOT EXISTS "holdfast_two_phase_log" (
   name text primary key,
   id text not null,
@@ -328,7 +328,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_lock" (
   entries text not null,
   changed_ms integer not null
 ) without rowid;
-INSERT INTO holdfast_lock VALUES('import',1798569351171000,'[{"holder":"host:14697:21:015e7671-9657/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798569351171);
+INSERT INTO holdfast_lock VALUES('import',1798569659736000,'[{"holder":"host:22328:21:730f33d6-26a3/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798569659736);
 CREATE TABLE IF NOT EXISTS "holdfast_id_counter" (
   name text not null,
   instance integer not null,
@@ -394,21 +394,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga" (
     when begun = 0 and due_at_ms > started_at_ms then 'scheduled'
     else 'queued' end) stored
 );
-INSERT INTO holdfast_saga VALUES(251687551932014,1798569350878,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout',NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798569350973,1,'host:14697:16:015e7671-9657',NULL,1798569351071,'completed',NULL,NULL,'{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL);
-INSERT INTO holdfast_saga VALUES(139792722318857,1798569350879,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798655751053,1798569351072,1798569350973,1,'host:14697:16:015e7671-9657',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(93088786540761,1798569350879,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout',NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798569351096,1798569350973,1,'host:14697:16:015e7671-9657',NULL,NULL,'forward','child','[{"for":"child","name":"parent/child"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(245650778236863,1798569350880,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798569351072,1798569350973,1,'host:14697:16:015e7671-9657',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(225088394309978,1798569350881,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798569351072,1798569350973,1,'host:14697:16:015e7671-9657',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(10952184131410,1798569350883,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout',NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798569351072,1798569350973,1,'host:14697:16:015e7671-9657',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(266598794878486,1798569350883,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798569351072,1798569350973,1,'host:14697:16:015e7671-9657',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(244401146406075,1798569350884,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798630786175,1798569351072,1798569350973,1,'host:14697:16:015e7671-9657',NULL,NULL,'forward','retry','[{"for":"retry","name":"charge"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(197523110868740,1798569350885,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798632138417,1798569351096,1798569350973,1,'host:14697:16:015e7671-9657',NULL,NULL,'compensating','retry','[{"for":"retry","name":"reserve"}]',NULL,'{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}',NULL);
-INSERT INTO holdfast_saga VALUES(228517420439831,1798569350886,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798569350973,1,'host:14697:16:015e7671-9657',NULL,NULL,'stuck',NULL,NULL,NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}','ad87ef1434');
-INSERT INTO holdfast_saga VALUES(130845665826917,1798569350888,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798655750888,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(20358062261142,1798569350891,NULL,NULL,NULL,2592000000,NULL,0,0,0,'f28f22c7-c85b-4596-9eda-138456a41050','index',NULL,NULL,NULL,'page','hBSe1SrjMv-5LVbU','"last"',NULL,'debounce',0,0,0,0,0,0,0,NULL,NULL,NULL,1798655750892,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(248374146474149,1798569351059,NULL,93088786540761,NULL,315360000000,NULL,0,0,0,'parent/child','child',NULL,'parent',NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798655751084,1798569351106,1798569351084,1,'host:14697:16:015e7671-9657',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(233249856952672,1798569351288,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798569351288,NULL,1798569351288,1,'host:14697:22:015e7671-9657',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(214874110063870,1798569351320,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout',NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798569351320,NULL,1798569351320,1,'host:14697:22:015e7671-9657',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(21715912641291,1798569659565,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout',NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798569659601,1,'host:22328:16:730f33d6-26a3',NULL,1798569659684,'completed',NULL,NULL,'{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(158569786929593,1798569659566,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798656059659,1798569659685,1798569659601,1,'host:22328:16:730f33d6-26a3',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(180465613543307,1798569659566,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout',NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798569659699,1798569659601,1,'host:22328:16:730f33d6-26a3',NULL,NULL,'forward','child','[{"for":"child","name":"parent/child"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(133068883314609,1798569659566,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798569659685,1798569659601,1,'host:22328:16:730f33d6-26a3',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(18807346787264,1798569659567,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798569659685,1798569659601,1,'host:22328:16:730f33d6-26a3',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(35828225624971,1798569659567,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout',NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798569659685,1798569659601,1,'host:22328:16:730f33d6-26a3',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(19443048352552,1798569659568,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798569659685,1798569659601,1,'host:22328:16:730f33d6-26a3',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(170885936990661,1798569659568,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798649186923,1798569659685,1798569659601,1,'host:22328:16:730f33d6-26a3',NULL,NULL,'forward','retry','[{"for":"retry","name":"charge"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(226334716445130,1798569659570,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798639858973,1798569659699,1798569659601,1,'host:22328:16:730f33d6-26a3',NULL,NULL,'compensating','retry','[{"for":"retry","name":"reserve"}]',NULL,'{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}',NULL);
+INSERT INTO holdfast_saga VALUES(90837796557865,1798569659571,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798569659601,1,'host:22328:16:730f33d6-26a3',NULL,NULL,'stuck',NULL,NULL,NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}','ad87ef1434');
+INSERT INTO holdfast_saga VALUES(279247151862504,1798569659571,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798656059571,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(163745391045107,1798569659572,NULL,NULL,NULL,2592000000,NULL,0,0,0,'62d84446-b36b-4dee-a2a4-e0e9d1f7ed86','index',NULL,NULL,NULL,'page','hBSe1SrjMv-5LVbU','"last"',NULL,'debounce',0,0,0,0,0,0,0,NULL,NULL,NULL,1798656059573,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(96760917553645,1798569659675,NULL,180465613543307,NULL,315360000000,NULL,0,0,0,'parent/child','child',NULL,'parent',NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798656059697,1798569659703,1798569659697,1,'host:22328:16:730f33d6-26a3',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(138778989936497,1798569659800,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798569659800,NULL,1798569659800,1,'host:22328:22:730f33d6-26a3',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(33457692447189,1798569659820,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout',NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798569659820,NULL,1798569659820,1,'host:22328:22:730f33d6-26a3',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_call" (
   incarnation integer not null,
   began_at_ms integer not null,
@@ -433,36 +433,36 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_call" (
   finished_at_ms integer,
   primary key (incarnation, position)
 ) without rowid;
-INSERT INTO holdfast_saga_call VALUES(10952184131410,1798569351021,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569351028,NULL);
-INSERT INTO holdfast_saga_call VALUES(10952184131410,1798569351033,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569351052,NULL);
-INSERT INTO holdfast_saga_call VALUES(10952184131410,1798569351053,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(93088786540761,1798569351021,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569351024,NULL);
-INSERT INTO holdfast_saga_call VALUES(93088786540761,1798569351033,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569351051,NULL);
-INSERT INTO holdfast_saga_call VALUES(93088786540761,1798569351053,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(139792722318857,1798569351021,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569351024,NULL);
-INSERT INTO holdfast_saga_call VALUES(139792722318857,1798569351033,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569351051,NULL);
-INSERT INTO holdfast_saga_call VALUES(139792722318857,1798569351053,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798655751053,1798569351053,NULL);
-INSERT INTO holdfast_saga_call VALUES(197523110868740,1798569351053,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798569351053,NULL);
-INSERT INTO holdfast_saga_call VALUES(197523110868740,1798569351021,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798569351069}',1798632138417,1798569351031,NULL);
-INSERT INTO holdfast_saga_call VALUES(197523110868740,1798569351033,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569351052,NULL);
-INSERT INTO holdfast_saga_call VALUES(225088394309978,1798569351021,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569351027,NULL);
-INSERT INTO holdfast_saga_call VALUES(225088394309978,1798569351033,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569351052,NULL);
-INSERT INTO holdfast_saga_call VALUES(228517420439831,1798569351053,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798569351053,NULL);
-INSERT INTO holdfast_saga_call VALUES(228517420439831,1798569351021,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569351032,NULL);
-INSERT INTO holdfast_saga_call VALUES(228517420439831,1798569351033,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569351052,NULL);
-INSERT INTO holdfast_saga_call VALUES(233249856952672,1798569351293,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569351304,NULL);
-INSERT INTO holdfast_saga_call VALUES(233249856952672,1798569351304,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(244401146406075,1798569351021,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569351030,NULL);
-INSERT INTO holdfast_saga_call VALUES(244401146406075,1798569351033,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798569351051}',1798630786175,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(245650778236863,1798569351021,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569351026,NULL);
-INSERT INTO holdfast_saga_call VALUES(245650778236863,1798569351033,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569351052,NULL);
-INSERT INTO holdfast_saga_call VALUES(248374146474149,1798569351084,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798655751084,1798569351084,NULL);
-INSERT INTO holdfast_saga_call VALUES(251687551932014,1798569351021,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569351022,NULL);
-INSERT INTO holdfast_saga_call VALUES(251687551932014,1798569351033,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569351051,NULL);
-INSERT INTO holdfast_saga_call VALUES(251687551932014,1798569351053,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,1798569351064,NULL);
-INSERT INTO holdfast_saga_call VALUES(266598794878486,1798569351021,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569351029,NULL);
-INSERT INTO holdfast_saga_call VALUES(266598794878486,1798569351033,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569351052,NULL);
-INSERT INTO holdfast_saga_call VALUES(266598794878486,1798569351053,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(18807346787264,1798569659631,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569659637,NULL);
+INSERT INTO holdfast_saga_call VALUES(18807346787264,1798569659643,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569659658,NULL);
+INSERT INTO holdfast_saga_call VALUES(19443048352552,1798569659631,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569659639,NULL);
+INSERT INTO holdfast_saga_call VALUES(19443048352552,1798569659643,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569659658,NULL);
+INSERT INTO holdfast_saga_call VALUES(19443048352552,1798569659660,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(21715912641291,1798569659631,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569659632,NULL);
+INSERT INTO holdfast_saga_call VALUES(21715912641291,1798569659643,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569659658,NULL);
+INSERT INTO holdfast_saga_call VALUES(21715912641291,1798569659660,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,1798569659680,NULL);
+INSERT INTO holdfast_saga_call VALUES(35828225624971,1798569659631,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569659638,NULL);
+INSERT INTO holdfast_saga_call VALUES(35828225624971,1798569659643,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569659658,NULL);
+INSERT INTO holdfast_saga_call VALUES(35828225624971,1798569659660,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(90837796557865,1798569659660,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798569659660,NULL);
+INSERT INTO holdfast_saga_call VALUES(90837796557865,1798569659631,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569659642,NULL);
+INSERT INTO holdfast_saga_call VALUES(90837796557865,1798569659643,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569659658,NULL);
+INSERT INTO holdfast_saga_call VALUES(96760917553645,1798569659697,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798656059697,1798569659697,NULL);
+INSERT INTO holdfast_saga_call VALUES(133068883314609,1798569659631,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569659636,NULL);
+INSERT INTO holdfast_saga_call VALUES(133068883314609,1798569659643,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569659658,NULL);
+INSERT INTO holdfast_saga_call VALUES(138778989936497,1798569659800,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569659803,NULL);
+INSERT INTO holdfast_saga_call VALUES(138778989936497,1798569659804,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(158569786929593,1798569659631,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569659634,NULL);
+INSERT INTO holdfast_saga_call VALUES(158569786929593,1798569659643,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569659658,NULL);
+INSERT INTO holdfast_saga_call VALUES(158569786929593,1798569659659,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798656059659,1798569659659,NULL);
+INSERT INTO holdfast_saga_call VALUES(170885936990661,1798569659631,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569659640,NULL);
+INSERT INTO holdfast_saga_call VALUES(170885936990661,1798569659643,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798569659657}',1798649186923,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(180465613543307,1798569659631,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569659635,NULL);
+INSERT INTO holdfast_saga_call VALUES(180465613543307,1798569659643,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569659658,NULL);
+INSERT INTO holdfast_saga_call VALUES(180465613543307,1798569659660,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(226334716445130,1798569659660,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798569659660,NULL);
+INSERT INTO holdfast_saga_call VALUES(226334716445130,1798569659631,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798569659683}',1798639858973,1798569659641,NULL);
+INSERT INTO holdfast_saga_call VALUES(226334716445130,1798569659643,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569659658,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_signal" (
   number integer primary key,
   saga_id text not null,
@@ -475,8 +475,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_signal" (
   refusal text,
   unique (incarnation, name, id)
 );
-INSERT INTO holdfast_saga_signal VALUES(1,'signalled',225088394309978,'checkout','approved','6646e482-daaf-431a-bd6e-7c89bb8da1e4','null',1798569351325,NULL);
-INSERT INTO holdfast_saga_signal VALUES(2,'cancelled',266598794878486,'checkout','/cancel','37204413-0e6f-40de-a659-45fce18ae872',NULL,1798569351326,NULL);
+INSERT INTO holdfast_saga_signal VALUES(1,'signalled',18807346787264,'checkout','approved','9d16d56a-f480-40c2-af88-a946806db857','null',1798569659821,NULL);
+INSERT INTO holdfast_saga_signal VALUES(2,'cancelled',19443048352552,'checkout','/cancel','189ccc2b-ff72-46b6-8892-a4952d2c9806',NULL,1798569659821,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_schedule" (
   name text primary key,
   last_tick_ms integer not null,
@@ -493,7 +493,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_schedule" (
   input text,
   context text
 );
-INSERT INTO holdfast_saga_schedule VALUES('report',1798569350964,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:14697:22:015e7671-9657","isFunction":true}]',NULL,NULL,1798599600000,NULL,1,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_schedule VALUES('report',1798569659598,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:22328:22:730f33d6-26a3","isFunction":true}]',NULL,NULL,1798599600000,NULL,1,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_runner" (
   name text not null,
   owner text not null,
@@ -501,13 +501,13 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_runner" (
   primary key (name, owner)
 ) without rowid;
 INSERT INTO holdfast_saga_runner VALUES('checkout','','{"concurrencyPerWorker":10}');
-INSERT INTO holdfast_saga_runner VALUES('checkout','host:14697:22:015e7671-9657','{"concurrencyPerWorker":10}');
+INSERT INTO holdfast_saga_runner VALUES('checkout','host:22328:22:730f33d6-26a3','{"concurrencyPerWorker":10}');
 INSERT INTO holdfast_saga_runner VALUES('child','','{"concurrencyPerWorker":10}');
-INSERT INTO holdfast_saga_runner VALUES('child','host:14697:22:015e7671-9657','{"concurrencyPerWorker":10}');
+INSERT INTO holdfast_saga_runner VALUES('child','host:22328:22:730f33d6-26a3','{"concurrencyPerWorker":10}');
 INSERT INTO holdfast_saga_runner VALUES('index','','{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}');
-INSERT INTO holdfast_saga_runner VALUES('index','host:14697:22:015e7671-9657','{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}');
+INSERT INTO holdfast_saga_runner VALUES('index','host:22328:22:730f33d6-26a3','{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}');
 INSERT INTO holdfast_saga_runner VALUES('report','','{"concurrencyPerWorker":10}');
-INSERT INTO holdfast_saga_runner VALUES('report','host:14697:22:015e7671-9657','{"concurrencyPerWorker":10}');
+INSERT INTO holdfast_saga_runner VALUES('report','host:22328:22:730f33d6-26a3','{"concurrencyPerWorker":10}');
 CREATE TABLE IF NOT EXISTS "holdfast_saga_rate_window" (
   rate_key text primary key,
   window_at_ms integer not null,
@@ -537,7 +537,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_record" (
   retention_ms integer not null default 0,
   primary key (collection, record_key)
 );
-INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin",1798569351319001]]','[["berlin",1798569351319001,{"at":"01a2c3165897-0000-berlin","value":"soup"}]]',0,20686664205384,76626773042366,1798569351320,0);
+INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin",1798569659819001]]','[["berlin",1798569659819001,{"at":"01a2c31b0dab-0000-berlin","value":"soup"}]]',0,20686664205384,90208149406549,1798569659820,0);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_member" (
   replica text primary key,
   is_self integer not null default 0,
@@ -570,7 +570,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_ack" (
 CREATE TABLE IF NOT EXISTS "holdfast_replica_epoch" (id text primary key, changes integer not null);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_sum" (bucket integer primary key, records integer not null, digests integer not null) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_replica_change" (leaf integer not null, records integer not null, digest integer not null);
-INSERT INTO holdfast_replica_change VALUES(301,1,760470725822);
+INSERT INTO holdfast_replica_change VALUES(301,1,48195928917);
 CREATE TABLE IF NOT EXISTS "holdfast_audit" (
   id text primary key,
   at_ms integer not null,
@@ -591,7 +591,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_history" (
   failed integer not null,
   longest_wait integer not null
 );
-INSERT INTO holdfast_history VALUES(1115,29976155,0,0,0);
+INSERT INTO holdfast_history VALUES(1120,29976160,0,0,0);
 CREATE TABLE IF NOT EXISTS "holdfast_placement" (subject text primary key, value text not null) without rowid;
 CREATE TABLE effect (what text, detail text);
 INSERT INTO effect VALUES('request','');
@@ -607,10 +607,10 @@ INSERT INTO effect VALUES('compensating reserve','');
 INSERT INTO effect VALUES('stuck reserve','');
 INSERT INTO effect VALUES('billing handled','');
 INSERT INTO effect VALUES('completed ship','');
-INSERT INTO effect VALUES('asking cook','["replies","asking~3vrd3nknm","cook"]');
-INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~2mi1sn3dhy","cook"]');
+INSERT INTO effect VALUES('asking cook','["replies","asking~cp79ch9qj","cook"]');
+INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~6w40gzfvs","cook"]');
 INSERT INTO effect VALUES('crashed reserve','');
-INSERT INTO effect VALUES('given','{"key":"0e5a735e-2df4-8ab7-88be-467fcfae18f2","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTY5MzUxMzE5MDAxXV0","id":"7825488622542424286","token":"1798569351171000"}');
+INSERT INTO effect VALUES('given','{"key":"8c9b11c4-689e-8a03-bec9-19da02f4784a","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTY5NjU5ODE5MDAxXV0","id":"7825488622542424286","token":"1798569659736000"}');
 DELETE FROM sqlite_sequence;
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox',8);
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox_later',1);

@@ -1,4 +1,4 @@
-/** Stands in for a payment provider. A real one must treat calls with the same `key` as one. */
+/** Stands in for a payment provider. A real one must treat calls with the same idempotency key as one. */
 import { HoldfastError } from 'holdfast'
 
 export async function charge(card: string, key: string) {

@@ -33,7 +33,9 @@ const checkout = hf.saga('checkout', async (s, { id, show, seats, card }: Order)
           .where(eq(shows.id, show)),
     },
   )
-  await s.step('charge', ({ key }) => charge(card, key), { compensate: ({ stepKey }) => refund(stepKey) })
+  await s.step('charge', ({ idempotencyKey }) => charge(card, idempotencyKey), {
+    compensate: ({ stepIdempotencyKey }) => refund(stepIdempotencyKey),
+  })
   await s.transaction('confirm', (tx) => events.publish(tx, 'paid', { id, seats }))
 })
 
@@ -42,7 +44,7 @@ const nightly = hf.cron('report', '0 3 * * *', async (tx, day) => {
 })
 
 export const placeOrder = (user: string, key: string, input: NewOrder) =>
-  hf.once({ scope: user, key, input }, async (tx) => {
+  hf.once({ scope: user, idempotencyKey: key, input }, async (tx) => {
     const [order] = await tx.insert(orders).values({ show: input.show, seats: input.seats }).returning()
     await checkout.start(tx, { ...input, id: order.id }, { id: order.id })
     return order

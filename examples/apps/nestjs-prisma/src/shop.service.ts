@@ -40,7 +40,9 @@ export class ShopService {
           compensate: (tx) => tx.show.update({ where: { id: show }, data: { seats: { increment: seats } } }),
         },
       )
-      await s.step('charge', ({ key }) => charge(card, key), { compensate: ({ stepKey }) => refund(stepKey) })
+      await s.step('charge', ({ idempotencyKey }) => charge(card, idempotencyKey), {
+        compensate: ({ stepIdempotencyKey }) => refund(stepIdempotencyKey),
+      })
       await s.transaction('confirm', (tx) => events.publish(tx, 'paid', { id, seats }))
     })
 
@@ -50,7 +52,7 @@ export class ShopService {
   }
 
   placeOrder(user: string, key: string, input: NewOrder) {
-    return this.hf.once({ scope: user, key, input }, async (tx) => {
+    return this.hf.once({ scope: user, idempotencyKey: key, input }, async (tx) => {
       const order = await tx.order.create({ data: { show: input.show, seats: input.seats } })
       await this.checkout.start(tx, { ...input, id: order.id }, { id: order.id })
       return order

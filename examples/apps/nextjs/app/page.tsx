@@ -6,7 +6,7 @@ import { checkout, hf } from '@/lib/shop'
 async function order(form: FormData) {
   'use server'
   const dish = String(form.get('dish'))
-  await hf.once({ scope: 'guest', key: String(form.get('key')), input: dish }, async (tx) => {
+  await hf.once({ scope: 'guest', idempotencyKey: String(form.get('key')), input: dish }, async (tx) => {
     await checkout.start(tx, dish)
   })
   refresh() // the next order needs a new key

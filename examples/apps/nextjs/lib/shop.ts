@@ -7,7 +7,7 @@ pool.on('error', console.error)
 export const hf = holdfast(pool)
 
 export const checkout = hf.saga('checkout', async (s, dish: string) => {
-  await s.step('charge', ({ key }) => console.log('charging', key))
+  await s.step('charge', ({ idempotencyKey }) => console.log('charging', idempotencyKey))
   await s.transaction('confirm', async (tx) => {
     await tx.query('insert into tickets values ($1)', [dish])
   })

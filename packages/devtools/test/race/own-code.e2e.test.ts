@@ -323,7 +323,7 @@ it('restores the tables in the schema holdfast between schedules', async () => {
   // If the key were left from the first schedule, all later calls would be replays.
   let runs = 0
   const pay = () =>
-    hf.once({ scope: 'ann', key: 'k' }, async (tx) => {
+    hf.once({ scope: 'ann', idempotencyKey: 'k' }, async (tx) => {
       runs += 1
       await paid.publish(tx, 'paid', 'a')
     })

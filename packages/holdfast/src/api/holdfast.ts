@@ -25,7 +25,7 @@ import { applicationTx, callApplication, refuseNesting } from '../store/orm/appl
 import type { TransactionOptions } from '../store/store.ts'
 import { requireSchema } from '../store/transaction/schema-check.ts'
 import { transactionEntries } from '../store/transaction/transaction-options.ts'
-import type { SagaContext } from '../workflows/saga/definition.ts'
+import type { SagaContext, SignalSchemas, StartOptions } from '../workflows/saga/definition.ts'
 import type { JobContext } from '../workflows/saga/job-context.ts'
 import { type CronOptions, type CronWork, defineCron } from './cron.ts'
 import { type AnyHoldfast, INTERNALS, type Internals, type WorkDefinition } from './internals.ts'
@@ -96,19 +96,19 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    * ```ts
    * const checkout = hf.saga('checkout', async (s, order: Order) => {
    *   await s.transaction('reserve', (tx) => reserve(tx, order), { compensate: (tx) => release(tx, order) })
-   *   await s.step('charge', ({ key }) => charge(order, key), { compensate: () => refund(order) })
+   *   await s.step('charge', ({ idempotencyKey }) => charge(order, idempotencyKey), { compensate: () => refund(order) })
    * })
    * ```
    */
-  saga<Input = undefined, Output = void>(
+  saga<Input = undefined, Output = void, Given = Input, Signals extends SignalSchemas = SignalSchemas>(
     name: string,
-    code: (s: SagaContext<Tx>, input: Input) => Promise<Output>,
-    options?: SagaOptions<Input>,
-  ): SagaDefinition<Tx, Input, Stored<Output>>
+    code: (s: SagaContext<Tx, NoInfer<Signals>>, input: Input) => Promise<Output>,
+    options?: SagaOptions<Input, Given, Signals>,
+  ): SagaDefinition<Tx, NoInfer<Given>, Stored<Output>, StartOptions, NoInfer<Signals>>
   /**
    * Defines a background job. Start it in your own transaction, and it runs if and only if that transaction commits.
    *
-   * `work` runs at least once: again after an error or a crash, always with the same `key`. Write to your database
+   * `work` runs at least once: again after an error or a crash, always with the same `idempotencyKey`. Write to your database
    * with the `transaction` of its context, which commits once. A process begins no attempt
    * while an earlier one is still running there within its time limit. A job is a saga with one step, so it has the
    * same handle, limits and commands.
@@ -121,11 +121,11 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    * await hf.transaction((tx) => sendReceipt.start(tx, order))
    * ```
    */
-  job<Input = undefined, Output = void>(
+  job<Input = undefined, Output = void, Given = Input>(
     name: string,
     work: (input: Input, context: JobContext<Tx>) => Output | PromiseLike<Output>,
-    options?: JobOptions<Input, Tx>,
-  ): JobDefinition<Tx, Input, Stored<Output>>
+    options?: JobOptions<Input, Tx, Given>,
+  ): JobDefinition<Tx, NoInfer<Given>, Stored<Output>>
   /**
    * Defines a schedule. At each tick, `work` commits exactly once, however many workers run it. Runs do
    * not overlap: after a long run, a pause or an outage, only the latest missed tick runs. A changed expression
@@ -156,7 +156,7 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    */
   transaction<T>(work: (tx: Tx) => T | PromiseLike<T>, options?: HoldfastTransactionOptions): Promise<T>
   /**
-   * Runs `work` in a transaction, once per `scope` and `key`. A repeated call returns the stored result
+   * Runs `work` in a transaction, once per `scope` and `idempotencyKey`. A repeated call returns the stored result
    * without running `work`. A concurrent call waits for the first one.
    *
    * The key, the writes and the result commit together. If `work` throws, nothing is stored, and the key can
@@ -170,7 +170,7 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    * @see Leach, "Implementing Stripe-like idempotency keys in Postgres" (2017)
    * @example
    * ```ts
-   * const order = await hf.once({ scope: user.id, key, input }, (tx) => createOrder(tx, input))
+   * const order = await hf.once({ scope: user.id, idempotencyKey, input }, (tx) => createOrder(tx, input))
    * ```
    */
   once<T>(

@@ -18,7 +18,8 @@ import type { JobContext, JobWork } from '../workflows/saga/job-context.ts'
 import type { Internals } from './internals.ts'
 import { createDefinition, type SagaDefinition, type SagaOptions, SagaSchema, StartSchema } from './saga.ts'
 
-export interface JobOptions<Input, Tx = OwnTransaction> extends Omit<SagaOptions<Input>, 'timeoutMs'> {
+export interface JobOptions<Input, Tx = OwnTransaction, Given = Input>
+  extends Omit<SagaOptions<Input, Given>, 'timeoutMs' | 'signals'> {
   /** The time limit of each attempt. Default 14,400,000, which is four hours. */
   readonly timeoutMs?: number
   /**
@@ -31,7 +32,7 @@ export interface JobOptions<Input, Tx = OwnTransaction> extends Omit<SagaOptions
   /**
    * Runs after the last attempt has failed or `totalTimeoutMs` has passed, and before the job ends as `failed`. It does
    * not run after a cancellation. It survives a crash and is retried if it throws, so it runs at least once, always
-   * with the same `key`, also if a retried job fails again. `error` has the name, message, code and causes of the thrown error, but not its class.
+   * with the same `idempotencyKey`, also if a retried job fails again. `error` has the name, message, code and causes of the thrown error, but not its class.
    * `attempt` counts the attempts of `onFailure` itself. Default: none.
    */
   readonly onFailure?: (error: Error, context: JobContext<Tx> & { readonly input: Input }) => unknown
@@ -48,7 +49,7 @@ export type JobDefinition<Tx, Input, Output> = SagaDefinition<Tx, Input, Output,
 const ATTEMPT_TIMEOUT_MS = 4 * 3_600_000
 
 const JobSchema = v.object({
-  ...SagaSchema.entries,
+  ...v.omit(SagaSchema, ['signals']).entries,
   timeoutMs: v.optional(durationMs(), ATTEMPT_TIMEOUT_MS),
   totalTimeoutMs: v.optional(ageMs),
   retry: retryPolicy(CONSUMER_RETRY),
@@ -60,12 +61,12 @@ const JobStartSchema = v.object({
   totalTimeoutMs: v.optional(ageMs),
 } satisfies EntriesOf<JobStartOptions>)
 
-export function defineJob<Tx, Input, Output>(
+export function defineJob<Tx, Input, Output, Given>(
   owner: Internals,
   name: string,
   work: (input: Input, context: JobContext<Tx>) => Output | PromiseLike<Output>,
-  options?: JobOptions<Input, Tx>,
-): JobDefinition<Tx, Input, Stored<Output>> {
+  options?: JobOptions<Input, Tx, Given>,
+): JobDefinition<Tx, Given, Stored<Output>> {
   checkArguments('hf.job', isName('the name', name, 150), isFunction('the work', work))
   const { timeoutMs, totalTimeoutMs, retry, onFailure, ...limits } = resolveOptions(
     'hf.job',

@@ -20,8 +20,8 @@ import { transactionEntries } from '../store/transaction/transaction-options.ts'
 import type { Internals } from './internals.ts'
 
 export interface OnceRequest {
-  /** The idempotency key, which the client repeats with each retry. At most 400 characters. */
-  readonly key: string
+  /** The client repeats it with each retry. At most 400 characters. */
+  readonly idempotencyKey: string
   /**
    * The owner of the key, such as a user or tenant. Without it, one user could read another's result by
    * guessing a key. At most 160 characters. Default: one scope for all callers.
@@ -39,7 +39,7 @@ const MAX_RESULT_BYTES = 2_000_000
 export const OnceOptions = v.object({ retentionMs: v.optional(lifetimeMs, RECORD_RETENTION_MS) })
 
 const RequestSchema = v.object({
-  key: storedName(IDEMPOTENCY_RECORD_KEY_MAX.id),
+  idempotencyKey: storedName(IDEMPOTENCY_RECORD_KEY_MAX.id),
   scope: v.optional(v.unknown()),
   input: v.optional(v.unknown()),
 } satisfies EntriesOf<OnceRequest>)
@@ -91,7 +91,7 @@ export async function runOnce<Tx, T>(
   work: (tx: Tx) => T | PromiseLike<T>,
   { chosenBy, ...settings }: OnceSettings & { readonly chosenBy: keyof typeof ONCE_SCOPES },
 ): Promise<{ readonly result: T; readonly isReplay: boolean }> {
-  const { key, scope = '', input } = request
+  const { idempotencyKey: key, scope = '', input } = request
   const hash = hashOf(input)
   const record = { scope: ONCE_SCOPES[chosenBy], id: key, phase: scope, retentionMs }
   const { stored, isReplay } = await store.transaction(

@@ -19,7 +19,7 @@ import { refuseNesting } from '../store/orm/application-tx.ts'
 import { stepsIn } from '../store/orm/call-in.ts'
 import type { AnyTransaction, Transaction } from '../store/store.ts'
 import { runSteps, type Steps, wait } from '../store/transaction/steps.ts'
-import type { AnySaga, SagaContext, StartOptions } from '../workflows/saga/definition.ts'
+import type { AnySaga, SagaContext, SignalSchemas, StartOptions } from '../workflows/saga/definition.ts'
 import { type SagaHandle, type StartedHandle, sagaHandle } from '../workflows/saga/handle.ts'
 import type { Started } from '../workflows/saga/insert-starts.ts'
 import { SAGA_ID_LENGTH_MAX, WAIT_MAX_MS } from '../workflows/saga/journal/rows.ts'
@@ -38,7 +38,7 @@ import {
 import type { AnyHoldfast, Internals, WorkDefinition } from './internals.ts'
 import { INTERNALS, WORK } from './internals.ts'
 
-export interface SagaOptions<Input> {
+export interface SagaOptions<Input, Given = Input, Signals extends SignalSchemas = SignalSchemas> {
   /**
    * A saga fails with SAGA_TIMEOUT, and compensates, if it has neither ended nor reached its pivot this long after it
    * was due. Time spent waiting for a worker or a limit counts. With `debounce`, the time counts from when a worker
@@ -55,8 +55,13 @@ export interface SagaOptions<Input> {
    * cancellation is no such failure. Default: `retentionMs`, and at least 30 days.
    */
   readonly failureRetentionMs?: number | false
-  /** Validates the input when the saga is started. Default: no validation. */
-  readonly schema?: StandardSchemaV1<unknown, Input>
+  /** Validates the input when the saga is started. A start takes the schema's input, and the code gets its output. Default: no validation. */
+  readonly schema?: StandardSchemaV1<Given, Input>
+  /**
+   * The schemas of the saga's signals, by name. They determine the types of `signal` and `receive`, and both refuse any other
+   * name. Default: any name and any payload.
+   */
+  readonly signals?: Signals
   /**
    * The maximum number of sagas of this definition that run concurrently, across all processes. Default: no
    * limit.
@@ -123,6 +128,7 @@ export const SagaSchema = v.object({
   failureRetentionMs: sagaRetentionMs,
   timeoutMs: v.optional(ageMs),
   schema: v.optional(standardSchema),
+  signals: v.optional(v.record(v.string(), standardSchema, 'must be an object of schemas')),
   concurrency: v.optional(limitSize),
   concurrencyPerWorker: v.optional(limitSize),
   uniqueKey: v.optional(functionOf<(input: never) => string>()),
@@ -163,8 +169,18 @@ const ScheduleSchema = v.object({
   timezone: v.optional(storedName(100), 'UTC'),
 } satisfies EntriesOf<ScheduleOptions>)
 
+/** TypeScript lets a caller omit a last argument whose type includes `void`. */
+// biome-ignore lint/suspicious/noConfusingVoidType: see above
+type Argument<Input> = Input | (undefined extends Input ? void : never)
+
 /** The result of `hf.saga`. Add it to the list of a worker. Any process can start it. */
-export interface SagaDefinition<Tx, Input, Output, Options = StartOptions> extends WorkDefinition {
+export interface SagaDefinition<
+  Tx,
+  Input,
+  Output,
+  Options = StartOptions,
+  Signals extends SignalSchemas = SignalSchemas,
+> extends WorkDefinition {
   readonly name: string
   /**
    * Starts the saga if and only if `tx` commits. If you have no other writes, pass `hf` instead of `tx`: the
@@ -183,7 +199,11 @@ export interface SagaDefinition<Tx, Input, Output, Options = StartOptions> exten
    * await hf.transaction((tx) => checkout.start(tx, order, { id: `checkout-${order.id}` }))
    * ```
    */
-  start(tx: Tx | AnyHoldfast, input: Input, options?: Options): Promise<StartedHandle<Output, Tx>>
+  start(
+    tx: Tx | AnyHoldfast,
+    input: Argument<Input>,
+    options?: Options,
+  ): Promise<StartedHandle<Output, Tx, Signals>>
   /**
    * Like `start` for each item, with one statement for every 2,000 items. Returns their handles in the same order.
    * @throws the errors of `start`, which name the index of the item. No item is started then.
@@ -195,7 +215,7 @@ export interface SagaDefinition<Tx, Input, Output, Options = StartOptions> exten
   startMany(
     tx: Tx | AnyHoldfast,
     items: readonly ({ readonly input: Input } & Options)[],
-  ): Promise<StartedHandle<Output, Tx>[]>
+  ): Promise<StartedHandle<Output, Tx, Signals>[]>
   /**
    * Starts the saga and waits for its output. A worker in any process can run it.
    * @throws the errors of `start` and of the handle's `result`
@@ -204,7 +224,7 @@ export interface SagaDefinition<Tx, Input, Output, Options = StartOptions> exten
    * const receipt = await checkout.run(order, { id: `checkout-${order.id}` })
    * ```
    */
-  run(input: Input, options?: Options): Promise<Output>
+  run(input: Argument<Input>, options?: Options): Promise<Output>
   /**
    * Creates a schedule that starts the saga with `input` at each tick, or replaces the schedule with this `id`. That takes
    * effect if and only if `tx` commits. If you have no other writes, pass `hf`.
@@ -237,15 +257,15 @@ export interface SagaDefinition<Tx, Input, Output, Options = StartOptions> exten
    * const state = await checkout.get(`checkout-${order.id}`).state()
    * ```
    */
-  get(id: string): SagaHandle<Output, Tx>
+  get(id: string): SagaHandle<Output, Tx, Signals>
 }
 
-export function defineSaga<Tx, Input, Output>(
+export function defineSaga<Tx, Input, Output, Given, Signals extends SignalSchemas>(
   owner: Internals,
   name: string,
-  code: (s: SagaContext<Tx>, input: Input) => Promise<Output>,
-  options?: SagaOptions<Input>,
-): SagaDefinition<Tx, Input, Stored<Output>> {
+  code: (s: SagaContext<Tx, Signals>, input: Input) => Promise<Output>,
+  options?: SagaOptions<Input, Given, Signals>,
+): SagaDefinition<Tx, Given, Stored<Output>, StartOptions, Signals> {
   checkArguments('hf.saga', isName('the name', name, 150), isFunction('the code', code))
   const saga = {
     name,
@@ -257,11 +277,11 @@ export function defineSaga<Tx, Input, Output>(
 }
 
 /** Builds the result of `hf.saga` or `hf.job`. `resolveStart` checks the options of a start. */
-export function createDefinition<Tx, Input, Output, Options>(
+export function createDefinition<Tx, Input, Output, Options, Signals extends SignalSchemas = SignalSchemas>(
   owner: Internals,
   given: Omit<AnySaga, 'isLimited'>,
   resolveStart: (subject: string, options: unknown) => ResolvedStart,
-): SagaDefinition<Tx, Input, Output, Options> {
+): SagaDefinition<Tx, Input, Output, Options, Signals> {
   const { name, kind, options } = given
   const { periodMs = 0, timeoutMs = periodMs } = options.debounce ?? {}
   checkArguments(
@@ -274,14 +294,18 @@ export function createDefinition<Tx, Input, Output, Options>(
   const { store } = owner
   const subject = `start of ${kind} "${name}"`
   const handleOf = (id: string, isStarted: boolean) =>
-    sagaHandle(store, id, { name, isJob: kind === 'job', isStarted }) as SagaHandle<Output, Tx>
+    sagaHandle(store, id, { name, isJob: kind === 'job', isStarted, signals: options.signals }) as SagaHandle<
+      Output,
+      Tx,
+      Signals
+    >
   const startedHandle = ({ id, isNew }: Started) => ({ ...handleOf(id, true), isNew })
   const targetOf = (tx: unknown) => (tx as Partial<AnyHoldfast> | undefined)?.[INTERNALS]
   function checkTarget(call: string, target: Internals): void {
     checkArguments(call, target === owner || `the ${kind} was defined with another result of holdfast(db)`)
     refuseNesting(call, store)
   }
-  async function startOn(target: Internals, input: Input, start: unknown, call = subject) {
+  async function startOn(target: Internals, input: unknown, start: unknown, call = subject) {
     checkTarget(call, target)
     return startedHandle(await startAlone(store, saga, input, resolveStart(call, start)))
   }

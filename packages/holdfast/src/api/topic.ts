@@ -4,6 +4,7 @@
  */
 
 import * as v from 'valibot'
+import { hashToUuid } from '../core/text/uuid.ts'
 import { checkArguments, isFunction, isName, isObject, isSchema } from '../core/validation/arguments.ts'
 import {
   count,
@@ -107,7 +108,13 @@ export interface PublishOptions {
 
 export interface EventInfo {
   readonly id: string
+  /** Events with the same key keep their order. Many events can share it, so it cannot identify one. */
   readonly key: string
+  /**
+   * A UUID for services that detect duplicates. All deliveries of this event to this consumer share it. It is derived from
+   * the consumer's name, so it changes with a rename.
+   */
+  readonly idempotencyKey: string
   readonly headers: Readonly<Record<string, string>>
   /** The time of `publish`, on the clock of the publisher's database. */
   readonly publishedAtMs: number
@@ -295,14 +302,15 @@ export function defineTopic<Tx, E extends Events>(
   ) {
     const event = await format.toEvent(message, isWanted)
     if (event === undefined) return undefined
+    const { group, retentionMs } = (defined[WORK].consumer ?? defined[WORK].unsubscribed) as DefinedConsumer
     // The inbox has recorded the id of the record. `decode` may have found the producer's id inside it.
     if (event.id !== message.id) {
-      const { group, retentionMs } = (defined[WORK].consumer ?? defined[WORK].unsubscribed) as DefinedConsumer
       const record = idempotencyRecordOf(group, { topic, id: storableName(event.id) })
       if ((await writeIdempotencyRecord(tx, { ...record, retentionMs })).kind === 'repeated') return undefined
     }
     const { key, publishedAtMs } = message
-    return { ...event, key: key ?? '', headers: applicationHeaders(message), publishedAtMs }
+    const idempotencyKey = hashToUuid([group, topic, event.id].join('\0'))
+    return { ...event, key: key ?? '', idempotencyKey, headers: applicationHeaders(message), publishedAtMs }
   }
 
   function define(

@@ -214,7 +214,7 @@ it('runs each callback once as its tenant, with the SQL of the guide', async () 
         .then((started) => started.signal('go', 1, { tx })),
   })
   await tenant.run('acme', () =>
-    hf.once({ key: 'k' }, (tx) => insert(tx).then(() => topic.publish(tx, 'paid', 1)), {
+    hf.once({ idempotencyKey: 'k' }, (tx) => insert(tx).then(() => topic.publish(tx, 'paid', 1)), {
       isolation: 'serializable',
     }),
   )

@@ -49,7 +49,7 @@ it.each([
 
 it('keeps the keys of clients apart from those of the server', async () => {
   await route(post('invoice', json('{}')))
-  expect(await db.hf.once({ scope: 'ada', key: 'invoice' }, () => 'billed')).toBe('billed')
+  expect(await db.hf.once({ scope: 'ada', idempotencyKey: 'invoice' }, () => 'billed')).toBe('billed')
 })
 
 it('says what to do if middleware has read the body', async () => {

@@ -24,18 +24,18 @@ describe.each(inThisRun(storeKinds))('once on %s', (kind) => {
 
   it('replays a row with a date, a bigint and bytes', async () => {
     const row = { at: new Date(5), cents: 2n ** 60n, pdf: Buffer.from('x'), note: null }
-    const place = () => db.hf.once({ key: 'row' }, (tx) => debit(tx).then(() => row))
+    const place = () => db.hf.once({ idempotencyKey: 'row' }, (tx) => debit(tx).then(() => row))
     expect([await place(), await place()]).toStrictEqual([row, row])
     expect(await debits()).toBe(1)
   })
 
   it('replays a missing result as undefined', async () => {
-    const place = () => db.hf.once({ key: 'void' }, async (tx) => void (await debit(tx)))
+    const place = () => db.hf.once({ idempotencyKey: 'void' }, async (tx) => void (await debit(tx)))
     expect([await place(), await place(), await debits()]).toEqual([undefined, undefined, 1])
   })
 
   it('refuses the key with another input, and ignores the order of object keys', async () => {
-    const place = (input: unknown) => db.hf.once({ key: 'input', input }, (tx) => debit(tx))
+    const place = (input: unknown) => db.hf.once({ idempotencyKey: 'input', input }, (tx) => debit(tx))
     await place({ seats: 2, at: new Date(5) })
     await place({ at: new Date(5), seats: 2 })
     for (const other of [
@@ -62,7 +62,7 @@ describe.each(inThisRun(storeKinds))('once on %s', (kind) => {
     const saga = db.hf.saga('takes anything', async (_, _input: unknown) => {})
     for (const input of hidden)
       for (const call of [
-        () => db.hf.once({ key: 'hidden', input }, (tx) => debit(tx)),
+        () => db.hf.once({ idempotencyKey: 'hidden', input }, (tx) => debit(tx)),
         () => saga.start(db.hf, input),
       ])
         await expect(call()).rejects.toMatchObject({
@@ -73,12 +73,12 @@ describe.each(inThisRun(storeKinds))('once on %s', (kind) => {
   })
 
   it('refuses a scope that is undefined', async () => {
-    const request = { scope: undefined as never, key: 'k' }
+    const request = { scope: undefined as never, idempotencyKey: 'k' }
     await expect(db.hf.once(request, (tx) => debit(tx))).rejects.toThrow('scope')
   })
 
   it('refuses to run inside another transaction, whose caller could catch its error and commit', async () => {
-    const nested = db.hf.transaction(() => db.hf.once({ key: 'nested' }, (tx) => debit(tx)), {
+    const nested = db.hf.transaction(() => db.hf.once({ idempotencyKey: 'nested' }, (tx) => debit(tx)), {
       timeoutMs: 5_000,
     })
     await expect(nested).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
@@ -86,7 +86,8 @@ describe.each(inThisRun(storeKinds))('once on %s', (kind) => {
   })
 
   it('returns the stored result after a lost reply to COMMIT', async () => {
-    const place = (result: string) => db.hf.once({ key: 'lost' }, (tx) => debit(tx).then(() => result))
+    const place = (result: string) =>
+      db.hf.once({ idempotencyKey: 'lost' }, (tx) => debit(tx).then(() => result))
     failpoints.arm('store.commit.after', 'throw', { times: 1 })
     await expect(place('first')).rejects.toMatchObject({ code: 'COMMIT_UNKNOWN' })
     expect([await place('second'), await debits()]).toEqual(['first', 1])
@@ -94,7 +95,7 @@ describe.each(inThisRun(storeKinds))('once on %s', (kind) => {
 
   it('forgets a key only after a worker has pruned it at the end of its retention', async () => {
     const worker = db.hf.worker([])
-    const place = () => db.hf.once({ key: 'old' }, (tx) => debit(tx))
+    const place = () => db.hf.once({ idempotencyKey: 'old' }, (tx) => debit(tx))
     await place()
     await advance(worker, 3_000_000)
     await place()

@@ -126,10 +126,15 @@ export function idempotent<Tx, Context = AnyContext>(
     const { result, isReplay } =
       key === null
         ? { result: await hf.transaction(work, settings), isReplay: false }
-        : await runOnce(internals, { scope: owner, key, input: fingerprintOf(request, body) }, work, {
-            ...settings,
-            chosenBy: 'client',
-          })
+        : await runOnce(
+            internals,
+            { scope: owner, idempotencyKey: key, input: fingerprintOf(request, body) },
+            work,
+            {
+              ...settings,
+              chosenBy: 'client',
+            },
+          )
     const more: [string, string][] = isReplay
       ? [['idempotent-replayed', 'true']]
       : cookies.map((cookie) => ['set-cookie', cookie])

@@ -8,6 +8,7 @@ import { TEN_YEARS_MS } from '../../core/validation/option-schemas.ts'
 import { parseOptionalJson } from '../../primitives/thrift/exact-json.ts'
 import { cancelSaga, readSaga, signalSaga, startSaga, type WireSaga } from '../../primitives/thrift/idl.ts'
 import type { Store } from '../../store/store.ts'
+import { checkSignal } from '../../workflows/saga/declared-signals.ts'
 import type { AnySaga } from '../../workflows/saga/definition.ts'
 import { sagaHandle } from '../../workflows/saga/handle.ts'
 import { SAGA_ID_LENGTH_MAX } from '../../workflows/saga/journal/rows.ts'
@@ -95,7 +96,8 @@ export function sagaHandlers(store: Store, sagas: readonly AnySaga[]): MethodHan
     }),
     handler(signalSaga, async ({ id, name, signalId, payloadJson }) => {
       const payload = parseOptionalJson('payload', payloadJson)
-      await find(id)
+      const saga = byName.get((await find(id)).name)
+      await checkSignal('signalSaga', saga?.options.signals, name, payload)
       return sendSignal(store, id, name, payload, signalId === undefined ? {} : { id: signalId })
     }),
     handler(cancelSaga, async ({ id }) => {

@@ -32,7 +32,14 @@ import type { BegunTransaction, Store, Transaction, TransactionOptions } from '.
 import { type BarrierVerdict, decideStepCall, stepRowsToInsert, verdictFromInserts } from './barrier-rules.ts'
 import { deleteStepRows, findPhaseRows, passGate, stepRowKey } from './gate.ts'
 import { encodeBarrierResult, encodeRefusal } from './result-encoding.ts'
-import { describeStepCall, isForward, STEP_PHASES, type StepCall, type StepPhase } from './step.ts'
+import {
+  describeStepCall,
+  idempotencyKey,
+  isForward,
+  STEP_PHASES,
+  type StepCall,
+  type StepPhase,
+} from './step.ts'
 import { storeResults } from './store-results.ts'
 
 /** The outcome of a call. The result is always the stored value, even for the first call. */
@@ -47,6 +54,8 @@ export interface StepOutcome<Result> {
 }
 
 export interface StepContext<Forward = unknown> extends StepCall {
+  /** A UUID for a call to another system. All attempts share it, and each phase has its own. */
+  readonly idempotencyKey: string
   /** The result of the step's first phase. Available in the phases `compensate`, `confirm` and `cancel`. */
   readonly forward: Forward
   readonly signal: AbortSignal
@@ -217,6 +226,7 @@ export function createParticipant(store: Store, name: string, retentionMs = STEP
 function stepContextOf(tx: Transaction, call: StepCall, forward: unknown): StepContext {
   return {
     ...call,
+    idempotencyKey: idempotencyKey(call.saga, call.step, call.phase),
     forward,
     get signal() {
       return tx.signal

@@ -1,3 +1,4 @@
+import { hashToUuid } from '../../core/text/uuid.ts'
 /**
  * An ordinary step has the phases `do` and `compensate`. A reservation has `try`, then `confirm` or `cancel`.
  */
@@ -43,4 +44,9 @@ const PHASE_NOUNS = { compensate: 'compensation', confirm: 'confirmation', cance
 /** Names a phase for operators, such as `the compensation of step "charge"`. */
 export function describePhase(phase: StepPhase, step: string): string {
   return isForward(phase) ? `step "${step}"` : `the ${PHASE_NOUNS[phase]} of step "${step}"`
+}
+
+/** The key is a hash, because services limit the length and the characters of idempotency keys. */
+export function idempotencyKey(caller: string, step: string, phase: StepPhase): string {
+  return hashToUuid(`${caller}\n${step}\n${phase === 'try' ? 'do' : phase}`)
 }

@@ -6,7 +6,7 @@
 
 import type { Stored } from '../../core/validation/codec.ts'
 import type { INTERNALS, WORK } from '../../core/validation/private-keys.ts'
-import type { SchemaInput, StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
+import type { SchemaInput, SchemaOutput, StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
 import type { OutboundMessage } from '../../messaging/outbox/message.ts'
 import type { Outbox } from '../../messaging/outbox/outbox.ts'
 import type { ThriftClientTls } from '../../primitives/thrift/client-connection.ts'
@@ -38,6 +38,7 @@ export interface ResolvedSagaOptions {
   readonly failureRetentionMs?: number | undefined
   readonly timeoutMs?: number | undefined
   readonly schema?: StandardSchemaV1<unknown, unknown> | undefined
+  readonly signals?: SignalSchemas | undefined
   readonly concurrency?: number | undefined
   readonly concurrencyPerWorker?: number | undefined
   readonly key?: ((input: never) => string) | undefined
@@ -52,6 +53,9 @@ export interface ResolvedSagaOptions {
       }
     | undefined
 }
+
+/** The schemas of a saga's signals, by name. */
+export type SignalSchemas = Readonly<Record<string, StandardSchemaV1>>
 
 export interface StartOptions {
   /**
@@ -71,8 +75,8 @@ export interface StartOptions {
 }
 
 export interface CompensationContext<Input, Result> extends AttemptContext {
-  /** The `key` that the step itself received. Use it to find the step's effect if `result` is undefined. */
-  readonly stepKey: string
+  /** The `idempotencyKey` that the step itself received. Use it to find the step's effect if `result` is undefined. */
+  readonly stepIdempotencyKey: string
   /** The step's declared input, or undefined if it has none. */
   readonly input: Input
   /** The step's stored result. Undefined if neither the journal nor a barrier knows the step's outcome. */
@@ -265,14 +269,14 @@ export interface MessageOptions<Reply, Events extends Schemas> {
 export interface ReceiveOptions<Payload> {
   /** The wait fails with WAIT_TIMEOUT after this time, or at this instant. The past means now. Default: no limit. */
   readonly timeoutMs?: number | Date
-  /** Validates the payload, and determines its type. Default: no validation. */
+  /** Validates the payload, and determines its type. Default: the schema in the saga's option `signals`, or none. */
   readonly schema?: StandardSchemaV1<unknown, Payload>
 }
 
 type BranchResults<B> = { [K in keyof B]: B[K] extends (s: never) => Promise<infer R> ? R : never }
 
 /** The methods that are available both before and after the pivot. */
-interface Common<Self> {
+interface Common<Self, Signals extends SignalSchemas> {
   readonly sagaId: string
   /**
    * Returns the end time of the latest call, in milliseconds since 1970. Replays see the same time.
@@ -311,14 +315,18 @@ interface Common<Self> {
   sleep(name: string, delay: number | Date): Promise<void>
   /**
    * Waits for `handle.signal(name, payload)`; each signal is received once, in order. A signal that does not
-   * fit `schema` is set aside for an operator to see, and the wait continues.
+   * fit its schema is set aside for an operator to see, and the wait continues. Without a schema, the payload is `unknown`.
    * @throws WAIT_TIMEOUT after `timeoutMs`
+   * @throws CONFIG_INVALID if the saga declares its `signals`, and `name` is not among them
    * @example
    * ```ts
-   * const { by } = await s.receive<{ by: string }>('approved', { timeoutMs: 86_400_000 })
+   * const approval = await s.receive('approved', { timeoutMs: 86_400_000 })
    * ```
    */
-  receive<Payload = unknown>(name: string, options?: ReceiveOptions<Payload>): Promise<Payload>
+  receive<Name extends keyof Signals & string, Payload = SchemaOutput<Signals[Name]>>(
+    name: Name,
+    options?: ReceiveOptions<Payload>,
+  ): Promise<NoInfer<Payload>>
   /**
    * Lets you change the code of running sagas: `if (s.patched('v2')) newCode(); else oldCode()`. Returns
    * false only if the saga has already passed this point with the old code. Keep the old code until
@@ -334,7 +342,7 @@ interface Common<Self> {
    * @example
    * ```ts
    * const { card, receipt } = await s.all('finish', {
-   *   card: (branch) => branch.step('charge', ({ key }) => charge(order, key)),
+   *   card: (branch) => branch.step('charge', ({ idempotencyKey }) => charge(order, idempotencyKey)),
    *   receipt: (branch) => branch.step('mail', () => mail(order)),
    * })
    * ```
@@ -361,14 +369,15 @@ interface Common<Self> {
 }
 
 /** The context before the pivot, while the saga can still compensate. */
-export interface SagaContext<Tx = OwnTransaction> extends Common<SagaContext<Tx>> {
+export interface SagaContext<Tx = OwnTransaction, Signals extends SignalSchemas = SignalSchemas>
+  extends Common<SagaContext<Tx, Signals>, Signals> {
   /**
-   * Runs a function that has a side effect, at least once. Every attempt receives the same `key`, so that the
+   * Runs a function that has a side effect, at least once. Every attempt receives the same `idempotencyKey`, so that the
    * called service can detect duplicates. Returns the stored result, on the first run as on a replay.
    * @throws SAGA_STEP_FAILED if the step fails permanently
    * @example
    * ```ts
-   * await s.step('charge', ({ key }) => charge(order, key), { compensate: () => refund(order) })
+   * await s.step('charge', ({ idempotencyKey }) => charge(order, idempotencyKey), { compensate: () => refund(order) })
    * ```
    */
   step<Result>(
@@ -426,7 +435,7 @@ export interface SagaContext<Tx = OwnTransaction> extends Common<SagaContext<Tx>
    * @example
    * ```ts
    * await s.tcc('card', {
-   *   try: ({ key }) => card.hold(order, key),
+   *   try: ({ idempotencyKey }) => card.hold(order, idempotencyKey),
    *   confirm: () => card.capture(order),
    *   cancel: () => card.release(order),
    * })
@@ -489,7 +498,7 @@ export interface SagaContext<Tx = OwnTransaction> extends Common<SagaContext<Tx>
    * later calls. If the pivot's outcome is still unknown after the last retry, the saga becomes stuck.
    * @example
    * ```ts
-   * const after = await s.pivot('charge', ({ key }) => charge(order, key))
+   * const after = await s.pivot('charge', ({ idempotencyKey }) => charge(order, idempotencyKey))
    * await after.step('receipt', () => mail(order))
    * ```
    */
@@ -497,17 +506,18 @@ export interface SagaContext<Tx = OwnTransaction> extends Common<SagaContext<Tx>
     name: string,
     work: (context: AttemptContext) => Result | PromiseLike<Result>,
     options?: ForwardOptions,
-  ): Promise<ForwardContext<Tx> & { readonly result: Stored<Result> }>
+  ): Promise<ForwardContext<Tx, Signals> & { readonly result: Stored<Result> }>
 }
 
 /** The context after the pivot. If a step fails permanently here, the saga becomes stuck. */
-export interface ForwardContext<Tx = OwnTransaction> extends Common<ForwardContext<Tx>> {
+export interface ForwardContext<Tx = OwnTransaction, Signals extends SignalSchemas = SignalSchemas>
+  extends Common<ForwardContext<Tx, Signals>, Signals> {
   /**
-   * Like `s.step`, without a compensation. Runs `work` at least once, always with the same `key`, and returns its stored result.
+   * Like `s.step`, without a compensation. Runs `work` at least once, always with the same `idempotencyKey`, and returns its stored result.
    * @see Garcia-Molina and Salem, "Sagas" (1987), on forward recovery
    * @example
    * ```ts
-   * const after = await s.pivot('charge', ({ key }) => charge(order, key))
+   * const after = await s.pivot('charge', ({ idempotencyKey }) => charge(order, idempotencyKey))
    * await after.step('receipt', () => mail(order))
    * ```
    */
@@ -530,7 +540,7 @@ export interface ForwardContext<Tx = OwnTransaction> extends Common<ForwardConte
    * Like `s.transaction`, without a compensation. The writes of `work` commit exactly once.
    * @example
    * ```ts
-   * const after = await s.pivot('charge', ({ key }) => charge(order, key))
+   * const after = await s.pivot('charge', ({ idempotencyKey }) => charge(order, idempotencyKey))
    * await after.transaction('mark paid', (tx) => tx.execute(sql`update orders set paid = true where id = ${order.id}`))
    * ```
    */

@@ -5,10 +5,13 @@ import { throwIfAborted } from '../../core/time/abort.ts'
 import { checkArguments, isName } from '../../core/validation/arguments.ts'
 import { decodeResult } from '../../core/validation/codec.ts'
 import { abortSignal, resolveOptions, storedName, valueThat } from '../../core/validation/option-schemas.ts'
+import type { SchemaInput } from '../../core/validation/standard-schema.ts'
 import { refuseNesting } from '../../store/orm/application-tx.ts'
 import { callIn } from '../../store/orm/call-in.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { AnyTransaction, Store, Transaction } from '../../store/store.ts'
+import { checkSignal } from './declared-signals.ts'
+import type { SignalSchemas } from './definition.ts'
 import { currentState } from './journal/current-state.ts'
 import { ABANDONED, ERASED_REASON, NEVER_BEGUN, type SagaEnd } from './journal/rows.ts'
 import { cancelIfPossible, insertSignal, isSaga } from './journal/signals.ts'
@@ -16,7 +19,11 @@ import type { SagaState } from './journal/states.ts'
 import { encodeSagaValue } from './journal/value.ts'
 import { awaitResult } from './results.ts'
 
-export interface SagaHandle<Output = unknown, Tx = AnyTransaction> {
+export interface SagaHandle<
+  Output = unknown,
+  Tx = AnyTransaction,
+  Signals extends SignalSchemas = SignalSchemas,
+> {
   readonly id: string
   /**
    * Waits for the saga to end, in whichever process it runs, and returns its output.
@@ -64,27 +71,37 @@ export interface SagaHandle<Output = unknown, Tx = AnyTransaction> {
    * Sends a signal, which is stored until the saga calls `s.receive(name)`. Signals with the same name and
    * `id` are delivered only once. Returns false if the saga has already ended.
    * @throws SAGA_NOT_FOUND if the saga does not exist
-   * @throws PAYLOAD_INVALID or CONFIG_INVALID before anything is written, if the payload cannot be stored or the name is invalid
+   * @throws PAYLOAD_INVALID or CONFIG_INVALID before anything is written, if the payload cannot be stored or the name is invalid,
+   * or if they do not fit the saga's option `signals`
    * @throws COMMIT_UNKNOWN if the reply to COMMIT is lost. Send the signal again with the same `id`.
    * @example
    * ```ts
    * await checkout.get(`checkout-${order.id}`).signal('approved', { by: 'ada' })
    * ```
    */
-  signal(
-    name: string,
-    payload?: unknown,
-    options?: {
-      /** Identifies duplicates of the signal. Default: each call sends a new signal. */
-      readonly id?: string
-      /** Makes the call part of this transaction. Default: it commits by itself. */
-      readonly tx?: Tx
-    },
+  signal<Name extends keyof Signals & string>(
+    name: Name,
+    ...rest: SignalArguments<SchemaInput<Signals[Name]>, Tx>
   ): Promise<boolean>
 }
 
+type SignalArguments<Payload, Tx> = undefined extends Payload
+  ? [payload?: Payload, options?: SignalOptions<Tx>]
+  : [payload: Payload, options?: SignalOptions<Tx>]
+
+interface SignalOptions<Tx> {
+  /** Identifies duplicates of the signal. Default: each call sends a new signal. */
+  readonly id?: string
+  /** Makes the call part of this transaction. Default: it commits by itself. */
+  readonly tx?: Tx
+}
+
 /** The result of a start. */
-export interface StartedHandle<Output = unknown, Tx = AnyTransaction> extends SagaHandle<Output, Tx> {
+export interface StartedHandle<
+  Output = unknown,
+  Tx = AnyTransaction,
+  Signals extends SignalSchemas = SignalSchemas,
+> extends SagaHandle<Output, Tx, Signals> {
   /** False if the start has created nothing, because a saga already has its `id`, its `uniqueKey` or its debounce key. */
   readonly isNew: boolean
 }
@@ -98,7 +115,12 @@ const SignalOptions = v.object({ id: v.optional(storedName(400)), tx: transactio
 export function sagaHandle<Output>(
   store: Store,
   id: string,
-  of?: { readonly name: string; readonly isJob?: boolean; readonly isStarted: boolean },
+  of?: {
+    readonly name: string
+    readonly isJob?: boolean
+    readonly isStarted: boolean
+    readonly signals?: SignalSchemas | undefined
+  },
 ): SagaHandle<Output> {
   /** Runs a change in the `given` transaction or a new transaction. Wakes local runners after the commit. */
   function change(
@@ -146,7 +168,7 @@ export function sagaHandle<Output>(
         resolveOptions('saga.cancel', CancelOptions, options)
         return (tx) => cancelIfPossible(tx, { id, name: of?.name, isExact: options.tx === undefined })
       }),
-    signal: (name, payload, options = {}) =>
+    signal: (name: string, payload?: unknown, options: SignalOptions<AnyTransaction> = {}) =>
       change('saga.signal', options?.tx, () => {
         const { id: signalId } = resolveOptions('saga.signal', SignalOptions, options)
         checkArguments(
@@ -162,7 +184,10 @@ export function sagaHandle<Output>(
           payload: text,
           ...(signalId !== undefined && { id: signalId }),
         }
-        return (tx) => insertSignal(tx, signal)
+        return async (tx) => {
+          await checkSignal('saga.signal', of?.signals, name, payload)
+          return insertSignal(tx, signal)
+        }
       }),
   }
 }

@@ -7,8 +7,8 @@ import type { ResolvedPolicy } from './attempts/retry-policy.ts'
 export interface JobContext<Tx = OwnTransaction> {
   /** The id of the job. */
   readonly id: string
-  /** The idempotency key, a UUID. All attempts of a job share it, also after an operator's retry. */
-  readonly key: string
+  /** A UUID for services that detect duplicates. All attempts of a job share it, also after an operator's retry. */
+  readonly idempotencyKey: string
   /** The number of this attempt, starting at 1. */
   readonly attempt: number
   /** The time of the job's `start` on the database's clock, before any delay. All attempts see the same time. */

@@ -14,7 +14,7 @@ import { listen, readUrl, send } from '../studio/http.ts'
 import { fill, fillDeadLetters } from './scene.ts'
 
 const order = saga('order', async (s) => {
-  if (s.sagaId === 'running') await s.receive('paid')
+  if (s.sagaId === 'waiting') await s.receive('paid')
   const fail = () => Promise.reject(new Error('the gate is closed'))
   const once = { retry: { maxAttempts: 1 } }
   if (s.sagaId === 'failed') await s.step('ship', fail, once)
@@ -44,13 +44,13 @@ describe.each(inThisRun(storeKinds))('the command line, the studio and the Thrif
     await using server = await serve(db.store, { sagas: [order] })
     const client = await clientOf(server)
     await using _runner = await startRunner(db.store, [order], { parkDelayMs: 1 })
-    for (const id of ['running', 'stuck', 'failed', 'completed']) {
+    for (const id of ['waiting', 'stuck', 'failed', 'completed']) {
       await order.start(db.store, undefined, { id })
       await expect
         .poll(() => ends.json(`sagas show ${id}`))
         .toMatchObject({
           state: id,
-          ...(id === 'running' && { waitsFor: 'signal', why: expect.stringContaining('paid') }),
+          ...(id === 'waiting' && { waitsFor: 'signal', why: expect.stringContaining('paid') }),
         })
       const { nowMs: _, ...view } = await ends.api('saga', id)
       expect(await ends.json(`sagas show ${id}`)).toEqual({ ...view, nowMs: expect.any(Number) })

@@ -70,7 +70,7 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
         new Request('http://shop.test', { method: 'POST', headers: { 'idempotency-key': 'k' } }),
       )
     const place = (person: Person, key = 'k') =>
-      hf.once({ scope: person.id, key }, async (tx) => {
+      hf.once({ scope: person.id, idempotencyKey: key }, async (tx) => {
         await orders.publish(tx, 'placed', person, { id: person.id, headers: { street: person.street } })
         await checkout.start(tx, person, { id: person.id })
         return person

@@ -35,7 +35,7 @@ describe.each(inThisRun(storeKinds))('work that gave up on %s', (kind) => {
     const job = hf.saga('send-mail', (s, i: number) =>
       s.step(
         'send',
-        async ({ key }) => {
+        async ({ idempotencyKey: key }) => {
           if (i === 0) throw new HoldfastError('STEP_REFUSED', { reason: 'unsubscribed' })
           keys.add(key)
           if (provider !== undefined) await fetch(provider)

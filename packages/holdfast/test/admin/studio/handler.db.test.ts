@@ -96,7 +96,7 @@ describe('mounting', () => {
     for (const address of [url, `${url}/`]) {
       expect((await send(address)).status).toBe(403)
       expect(await (await fetch(address, { headers: ADA })).text()).toMatch(/^<!doctype html>/)
-      expect((await send(readUrl(address, 'saga', 'order-1'), ADA)).json().state).toBe('running')
+      expect((await send(readUrl(address, 'saga', 'order-1'), ADA)).json().state).toBe('queued')
     }
     const large = { ...CANCEL, padding: 'x'.repeat(101_000) }
     expect((await send(`${url}?do=plan`, { ...ADA, 'transfer-encoding': 'chunked' }, large)).status).toBe(413)

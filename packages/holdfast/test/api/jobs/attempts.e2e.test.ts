@@ -80,7 +80,10 @@ describe.each(storeKinds)('attempts on %s', (kind) => {
     })
     await hf.worker([job], { sagas: { abandonTimeoutMs: count === 1 ? 0 : 2_000 } }).start()
     const handle = await job.start(hf, undefined, { id: 'a' })
-    await until(async () => attempts.length === count && (await handle.state()) === (count === 1 ? 'retrying' : 'running'))
+    await until(
+      async () =>
+        attempts.length === count && (await handle.state()) === (count === 1 ? 'retrying' : 'running'),
+    )
     attempts[0]?.finish('late')
     attempts[1]?.fail()
     expect([await handle.result(), attempts.length]).toEqual(['late', count])
@@ -180,14 +183,18 @@ describe.each(storeKinds)('a job on %s', (kind) => {
     const { url, hf, effects } = await freshShop(kind, { log: { ...silentLog, warn: note, error: note } })
     const [keys, failureKeys] = [new Set<string>(), new Set<string>()]
     const define = (on: typeof hf, isBroken: boolean) =>
-      on.job('mail', (to: string, { key }) => (keys.add(key) && isBroken ? fail({ code: 'EFULL' }) : to), {
-        retry: { maxAttempts: 2, maxDelayMs: 1 },
-        async onFailure(error, { input, id, key }) {
-          failureKeys.add(key)
-          if (isBroken) throw Object.assign(new Error('down'), { retryAfterMs: HOUR })
-          await on.transaction((tx) => record(tx, `${id} ${input} ${Object(error).code} ${error.message}`))
+      on.job(
+        'mail',
+        (to: string, { idempotencyKey: key }) => (keys.add(key) && isBroken ? fail({ code: 'EFULL' }) : to),
+        {
+          retry: { maxAttempts: 2, maxDelayMs: 1 },
+          async onFailure(error, { input, id, idempotencyKey: key }) {
+            failureKeys.add(key)
+            if (isBroken) throw Object.assign(new Error('down'), { retryAfterMs: HOUR })
+            await on.transaction((tx) => record(tx, `${id} ${input} ${Object(error).code} ${error.message}`))
+          },
         },
-      })
+      )
     const broken = define(hf, true)
     const handle = await broken.start(hf, 'ada', { id: 'a' })
     await advance(hf.worker([broken]), MINUTE)

@@ -75,13 +75,13 @@ describe.each(storeKinds)('the transactions of a job on %s', (kind) => {
     let failures = 0
     const job = hf.job(
       'bonus',
-      async (_, { key, transaction }) => {
+      async (_, { idempotencyKey: key, transaction }) => {
         keys.work.add(key)
         await transaction('write', (tx) => record(tx, 'credit'))
         if (failures < 2) throw final('the password is wrong')
       },
       {
-        async onFailure(_, { key, transaction }) {
+        async onFailure(_, { idempotencyKey: key, transaction }) {
           keys.onFailure.add(key)
           failures++
           await transaction('write', (tx) => record(tx, 'apology'))
@@ -106,7 +106,7 @@ describe.each(storeKinds)('the transactions of a job on %s', (kind) => {
   ])('and its key survive a retry after %s', async (_, errorOf) => {
     const { hf } = await freshShop(kind)
     const keys: string[] = []
-    const job = hf.job('bill', (_, { key }) => {
+    const job = hf.job('bill', (_, { idempotencyKey: key }) => {
       if (keys.push(key) === 1) throw errorOf()
     })
     const worker = hf.worker([job])

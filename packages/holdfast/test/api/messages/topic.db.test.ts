@@ -148,8 +148,11 @@ it('reports all invalid options of a call in one error', async () => {
 
 it('refuses a key or a scope of once that is too long for the table', async () => {
   const { hf } = openShop('sqlite:never-opened.db')
-  for (const request of [{ key: 'k'.repeat(401) }, { key: 'k', scope: 's'.repeat(161) }])
-    await expect(hf.once(request, () => {})).rejects.toThrow(/^hf.once: (key|scope) must/)
+  for (const request of [
+    { idempotencyKey: 'k'.repeat(401) },
+    { idempotencyKey: 'k', scope: 's'.repeat(161) },
+  ])
+    await expect(hf.once(request, () => {})).rejects.toThrow(/^hf.once: (idempotencyKey|scope) must/)
 })
 
 it('does not suggest an option that SQLite cannot use', () => {

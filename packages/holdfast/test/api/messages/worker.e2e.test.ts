@@ -32,7 +32,7 @@ describe.each(storeKinds)('a worker on %s', (kind) => {
     const yearly = `0 0 1 ${new Date(Date.now() + 180 * DAY_MS).getUTCMonth() + 1} *`
     const worker = hf.worker([hold, consumer, hf.cron('yearly', yearly, (tx) => record(tx, 'tick'))])
     const place = () =>
-      hf.once({ scope: 'ann', key: 'k' }, async (tx) => {
+      hf.once({ scope: 'ann', idempotencyKey: 'k' }, async (tx) => {
         await orders.publish(tx, 'placed', { id: 'a', n: 1 })
         await orders.publish(tx, 'cancelled', { id: 'a', n: 1 }, { delayMs: 60_000 })
       })

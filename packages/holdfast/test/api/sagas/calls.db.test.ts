@@ -95,7 +95,7 @@ describe.each(inThisRun(storeKinds))('hf.saga on %s', (kind) => {
     const parent = hf.saga('parent', async (s) => {
       const { n, at } = await s.all('both', {
         n: (b) => b.child('double', double, 2n),
-        at: (b) => b.receive<Date>('go'),
+        at: (b) => b.receive('go') as Promise<Date>,
       })
       const forward = await s.pivot('pay', () => at)
       await forward.race('end', { only: (b) => b.transaction('note', (tx) => record(tx, `${n}`)) })

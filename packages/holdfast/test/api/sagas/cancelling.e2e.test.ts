@@ -148,7 +148,7 @@ describe.each(storeKinds)('a time-out on %s', (kind) => {
     const { hf, admin } = await scene()
     const keys = new Set<string>()
     let isDown = true
-    const send = ({ key }: { key: string }) =>
+    const send = ({ idempotencyKey: key }: { idempotencyKey: string }) =>
       keys.add(key) && isDown && Promise.reject(new Error('no route'))
     const mail = hf.saga('mail', (s) => s.step('send', send, { retry: { maxAttempts: 1_000 } }), {
       timeoutMs: 120_000,

@@ -173,7 +173,7 @@ it('applies row-level security with the grants of the page on tenants', async ()
       await orders.publish(tx, 'cancelled', { id: name, n: 1 }, { delayMs: 60_000 })
       await (await job.start(tx, undefined)).signal('go', 1, { tx })
     }
-    await inRequest(name, () => hf.once({ scope: name, key: 'k', input: 1 }, place))
+    await inRequest(name, () => hf.once({ scope: name, idempotencyKey: 'k', input: 1 }, place))
     await worker.drain()
   }
   isBroken = false

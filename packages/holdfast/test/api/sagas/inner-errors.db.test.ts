@@ -74,7 +74,7 @@ describe.each(storeKinds)('errors inside a step on %s', (kind) => {
     const { hf } = await freshShop(kind)
     const payments = new Map<string, string>()
     const outcomes = new Set<unknown>()
-    const charge = hf.job('charge', (_, { key }) => {
+    const charge = hf.job('charge', (_, { idempotencyKey: key }) => {
       if (!payments.has(key)) payments.set(key, 'paid')
       if (payments.size === 1) throw Object.assign(new Error('no receipt'), { final: true })
     })

@@ -28,7 +28,7 @@ describe.each(inThisRun(storeKinds))('the order of events on %s', (kind) => {
               'check',
               async () => void (seller === 'ada' && (await until(() => checked.has('bob')))),
             )
-            const pay = ({ key, attempt }: { key: string; attempt: number }) => {
+            const pay = ({ idempotencyKey: key, attempt }: { idempotencyKey: string; attempt: number }) => {
               checked.add(seller)
               if (seller === 'ada' && attempt === 1)
                 throw Object.assign(new Error('503'), { outcome: 'not-applied' })
@@ -73,7 +73,7 @@ describe.each(inThisRun(storeKinds))('the order of events on %s', (kind) => {
       ...s,
       sleep: (name, ms) => s.sleep(name, Number(ms) * 1_000),
       receive: (name, options) =>
-        s.receive(name, options && { timeoutMs: Number(options.timeoutMs) * 1_000 }),
+        s.receive(name, options && { timeoutMs: Number(options.timeoutMs) * 1_000 }) as Promise<never>,
       race: (name, branches) =>
         s.race(
           name,
@@ -201,7 +201,7 @@ describe.each(inThisRun(storeKinds))('the order of events on %s', (kind) => {
 
   it('goes back to a step inside a branch, and keeps the running child of another', async () => {
     const { hf } = await freshShop(kind)
-    const child = hf.saga('child', (s) => s.receive<string>('go'))
+    const child = hf.saga('child', (s) => s.receive('go') as Promise<string>)
     let isBroken = true
     const parent = hf.saga('parent', async (s) => {
       const forward = await s.pivot('accept', () => 1)

@@ -132,6 +132,7 @@ describe.each(inThisRun(storeKinds))('after a clock was ahead, on %s', (kind) =>
     await retried.start(store, undefined)
     await until(async () => (await count('saga where begun = 1 and held_epoch is null')) === 1)
     for (const table of ['saga', 'saga_call']) await misdate(table, 'due_at_ms')
+    await misdate('saga', 'parked_at_ms')
     advance(store, 'monotonic', 300_000) // the runner now sees the store's clock as set back
     await untilEnded(1)
     expect(work).toHaveBeenCalledTimes(2)

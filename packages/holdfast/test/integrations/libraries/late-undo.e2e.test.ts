@@ -70,7 +70,7 @@ describe.each(variants)('$version $name on $driver with $option', (setup) => {
 
   it.each(Object.entries(UNDOS))('keeps a write together with its record after %s', async (name, undo) => {
     const pay = (also?: (tx: Foreign) => Promise<void>) =>
-      on.hf.once({ key: name }, async (tx) => {
+      on.hf.once({ idempotencyKey: name }, async (tx) => {
         await on.mark(tx, name)
         await also?.(tx)
         return 'paid'

@@ -21,7 +21,7 @@ it.each(inThisRun(storeKinds))('refuses every write to tables that are too new o
     () => hf.transaction((tx) => orders.publish(tx, 'paid', 'a')),
     () => hf.transaction((tx) => checkout.start(tx, undefined)),
     () => checkout.start(hf, undefined),
-    () => hf.once({ key: 'k' }, () => 1),
+    () => hf.once({ idempotencyKey: 'k' }, () => 1),
     () => createLocks(hf).withLock('l', async () => {}),
     () => hf.worker([]).drain(),
   ]

@@ -47,7 +47,7 @@ it('adds a column and an index to a million rows, through a backup and a kill', 
   let [published, isOver] = [0, false]
   const traffic = (async () => {
     for (; !isOver; published++) {
-      await hf.once({ key: `${published}` }, (tx) => orders.publish(tx, 'paid', published))
+      await hf.once({ idempotencyKey: `${published}` }, (tx) => orders.publish(tx, 'paid', published))
       await pool.query('select pg_sleep(0.05)')
     }
   })()
@@ -84,7 +84,7 @@ it('adds a column and an index to a million rows, through a backup and a kill', 
     isOver = true
     await traffic
     await expect.poll(() => handled).toEqual(Array.from({ length: published }, (_, i) => i))
-    expect(await holdfast(application).once({ key: 'restarted' }, () => 1)).toBe(1)
+    expect(await holdfast(application).once({ idempotencyKey: 'restarted' }, () => 1)).toBe(1)
   } finally {
     isOver = true
     for (const client of [backup, report]) client.release(true)

@@ -185,7 +185,7 @@ describe('a connection failure around COMMIT', () => {
       const [lossy, sound] = [holdfast(pool.options.connectionString), holdfast(database.url)]
       await sound.migrate()
       const add = (hf: typeof sound) =>
-        hf.once({ scope: 'test', key: fault }, (tx) =>
+        hf.once({ scope: 'test', idempotencyKey: fault }, (tx) =>
           tx.execute('insert into item (id) select count(*) + 1 from item'),
         )
       onCommit = () => {

@@ -88,7 +88,7 @@ interface Chain {
 type Attempt = {
   readonly saga: string
   readonly step: string
-  readonly key: string
+  readonly idempotencyKey: string
   readonly attempt: number
 }
 
@@ -111,7 +111,12 @@ export function defineProgram({ own, other, both, isDown }: World) {
         await write(tx, id, entry)
     })
 
-  function entryOf({ saga, step, key }: Attempt, subject: string, basis: string, canCompensate: boolean) {
+  function entryOf(
+    { saga, step, idempotencyKey: key }: Attempt,
+    subject: string,
+    basis: string,
+    canCompensate: boolean,
+  ) {
     const name = `${saga}/${step}`.slice(rootOf(saga).length + 1)
     return { token: key, step: name, subject, basis, can_compensate: Number(canCompensate) }
   }
@@ -136,21 +141,21 @@ export function defineProgram({ own, other, both, isDown }: World) {
       if (fails === 'refused') throw new HoldfastError('STEP_REFUSED', { reason: 'no' })
       if (fails === 'once' && context.attempt === 1) throw new Error('once')
       if (fails === 'late' && context.attempt === 1) await new Promise((resolve) => setTimeout(resolve, 60))
-      const key = drawn ?? context.key
-      await apply(entryOf({ ...context, key }, subject, basis, compensates))
+      const key = drawn ?? context.idempotencyKey
+      await apply(entryOf({ ...context, idempotencyKey: key }, subject, basis, compensates))
       if (isDown(rootOf(id), name) && kind === 'local') await failInHoldfast()
       if (isDown(rootOf(id), name)) throw Object.assign(new Error('the service is down'), { final: true })
       if (fails === 'lost') throw new Error('the reply is lost')
       return key
     }
-    const undo = (tx: OwnTransaction, { stepKey }: { stepKey: string }) =>
-      write(tx, id, { phase: 'compensate', token: stepKey })
+    const undo = (tx: OwnTransaction, { stepIdempotencyKey }: { stepIdempotencyKey: string }) =>
+      write(tx, id, { phase: 'compensate', token: stepIdempotencyKey })
     const optionsWith = <T>(compensate: T) => ({ retry, ...(compensates && { compensate }) })
     let token: string
     if (kind === 'local')
       token = await s.step(name, (context) => work(context, (entry) => provide(id, entry)), {
-        ...optionsWith(({ stepKey }: { stepKey: string }) =>
-          provide(id, { phase: 'compensate', token: drawn ?? stepKey }),
+        ...optionsWith(({ stepIdempotencyKey }: { stepIdempotencyKey: string }) =>
+          provide(id, { phase: 'compensate', token: drawn ?? stepIdempotencyKey }),
         ),
         ...(fails === 'late' && { timeoutMs: 30 }),
       })
@@ -159,7 +164,7 @@ export function defineProgram({ own, other, both, isDown }: World) {
         name,
         both as NonNullable<typeof both>,
         (txs, context) => work(context, (entry) => write(txs.other, id, entry)),
-        optionsWith((txs: { other: OwnTransaction }, context: { stepKey: string }) =>
+        optionsWith((txs: { other: OwnTransaction }, context: { stepIdempotencyKey: string }) =>
           undo(txs.other, context),
         ),
       )
@@ -179,7 +184,7 @@ export function defineProgram({ own, other, both, isDown }: World) {
         const { s, basis } = chain
         const after = await s.pivot(node.name, async (context) => {
           await provide(s.sagaId, entryOf(context, node.name, basis, false))
-          return context.key
+          return context.idempotencyKey
         })
         beliefs.push({ token: after.result, subject: node.name, basis })
         chain = { ...chain, s: after as unknown as SagaContext, isForward: true }
@@ -223,9 +228,10 @@ export function defineProgram({ own, other, both, isDown }: World) {
         const token = await s.tcc(node.name, {
           // An operator can make a saga compensate that has confirmed.
           try: (context) =>
-            provide(s.sagaId, entryOf(context, node.name, basis, false)).then(() => context.key),
+            provide(s.sagaId, entryOf(context, node.name, basis, false)).then(() => context.idempotencyKey),
           confirm() {},
-          cancel: ({ stepKey }) => provide(s.sagaId, { phase: 'compensate', token: stepKey }),
+          cancel: ({ stepIdempotencyKey }) =>
+            provide(s.sagaId, { phase: 'compensate', token: stepIdempotencyKey }),
         })
         return [{ token, subject: node.name, basis }]
       }
@@ -251,21 +257,24 @@ export function defineProgram({ own, other, both, isDown }: World) {
     }
   }
 
-  const invoice = own.job('invoice', async (basis: string, { id, key, attempt, transaction }) => {
-    const beliefs: Belief[] = []
-    for (const subject of attempt === 1 ? JOB_WRITES.slice(1) : JOB_WRITES.toReversed()) {
-      const entry = entryOf(
-        { saga: id, step: 'run', key: `${key} ${subject}`, attempt },
-        subject,
-        basis,
-        false,
-      )
-      beliefs.push(await transaction(subject, (tx) => write(tx, id, entry).then(() => entry)))
-    }
-    if (attempt === 1) throw new Error('once')
-    if (isDown(rootOf(id), JOB.name)) await failInHoldfast()
-    return beliefs
-  })
+  const invoice = own.job(
+    'invoice',
+    async (basis: string, { id, idempotencyKey: key, attempt, transaction }) => {
+      const beliefs: Belief[] = []
+      for (const subject of attempt === 1 ? JOB_WRITES.slice(1) : JOB_WRITES.toReversed()) {
+        const entry = entryOf(
+          { saga: id, step: 'run', idempotencyKey: `${key} ${subject}`, attempt },
+          subject,
+          basis,
+          false,
+        )
+        beliefs.push(await transaction(subject, (tx) => write(tx, id, entry).then(() => entry)))
+      }
+      if (attempt === 1) throw new Error('once')
+      if (isDown(rootOf(id), JOB.name)) await failInHoldfast()
+      return beliefs
+    },
+  )
   const reverseInvoice = (id: string) =>
     own.transaction((tx) =>
       tx.execute(sql`insert into ledger (saga, phase, token)

@@ -172,7 +172,7 @@ async function external(stores: ProgramStores, context: AttemptContext, what: st
 
 async function noteOnce(
   stores: ProgramStores,
-  { saga: id, key }: AttemptContext,
+  { saga: id, idempotencyKey: key }: AttemptContext,
   what: string,
 ): Promise<void> {
   await stores.other.transaction(async (tx) => {

@@ -1,8 +1,8 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
-import { createHash } from 'node:crypto'
 import { channels } from '../../../core/diagnostics/channels.ts'
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
+import { idempotencyKey } from '../../participant/step.ts'
 import { isNotApplied } from './retry-policy.ts'
 
 export interface AttemptContext {
@@ -14,8 +14,8 @@ export interface AttemptContext {
    */
   readonly caller: string
   readonly step: string
-  /** The idempotency key, a UUID. All attempts of a call share it. Its compensation has a different key. */
-  readonly key: string
+  /** A UUID for services that detect duplicates. All attempts of a call share it. Its compensation has a different one. */
+  readonly idempotencyKey: string
   /** The epoch of the saga. It rises each time that a worker claims the saga, also after a crash. */
   readonly epoch: bigint
   /** The number of this attempt, starting at 1. */
@@ -25,26 +25,9 @@ export interface AttemptContext {
 
 export type AttemptPhase = 'do' | 'compensate' | 'try' | 'confirm' | 'cancel'
 
-/** The key is a hash, because services limit the length and the characters of idempotency keys. */
-export function idempotencyKey(caller: string, step: string, phase: AttemptPhase): string {
-  return toUuid(
-    createHash('sha256')
-      .update(`${caller}\n${step}\n${phase === 'try' ? 'do' : phase}`)
-      .digest(),
-  )
-}
-
 /** Builds the context of a compensation, a confirmation or a cancellation. */
 export function laterContext<Input>(context: AttemptContext, input: Input, result: unknown) {
-  return { ...context, stepKey: idempotencyKey(context.caller, context.step, 'do'), input, result }
-}
-
-/** Formats the bytes as a version 8 UUID (RFC 9562). */
-export function toUuid(bytes: Buffer): string {
-  bytes[6] = ((bytes[6] as number) & 0x0f) | 0x80
-  bytes[8] = ((bytes[8] as number) & 0x3f) | 0x80
-  const hex = bytes.toString('hex')
-  return `${hex.slice(0, 8)}-${hex.slice(8, 12)}-${hex.slice(12, 16)}-${hex.slice(16, 20)}-${hex.slice(20, 32)}`
+  return { ...context, stepIdempotencyKey: idempotencyKey(context.caller, context.step, 'do'), input, result }
 }
 
 /** The async context of a running step. Used to reject saga calls that are nested inside a step. */
@@ -104,7 +87,7 @@ export async function attemptOnce<T>(
     await failpoint('saga.step.before')
     const call = { saga: sagaName, id: identity.saga, step: identity.step, phase, attempt: identity.attempt }
     const attempt = () => {
-      const running = runningStep.run({ run, key: identity.key, drawn: 0 }, async () =>
+      const running = runningStep.run({ run, key: identity.idempotencyKey, drawn: 0 }, async () =>
         work({ ...identity, signal: controller.signal }),
       )
       return Promise.race([running, abandoned])

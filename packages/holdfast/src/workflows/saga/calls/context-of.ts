@@ -1,5 +1,5 @@
+import { toUuid } from '../../../core/text/uuid.ts'
 import { decodeResult } from '../../../core/validation/codec.ts'
-import { toUuid } from '../attempts/single-attempt.ts'
 import type { ForwardContext, SagaContext } from '../definition.ts'
 import type { BranchPosition } from '../execution/branch-position.ts'
 import { callAll, callRace } from './branches.ts'

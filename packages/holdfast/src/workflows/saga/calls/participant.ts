@@ -53,7 +53,7 @@ async function sendHttp(http: HttpCall<unknown>, phase: Phase, context: AttemptC
   const { url, headers, fetch } = http
   const { result } = await callStep(url, {
     ...attemptOf(http, phase, context),
-    headers: { ...headers, 'idempotency-key': context.key },
+    headers: { ...headers, 'idempotency-key': context.idempotencyKey },
     ...(fetch !== undefined && { fetch }),
   })
   return result

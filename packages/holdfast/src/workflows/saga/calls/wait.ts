@@ -4,6 +4,7 @@ import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
 import { decodeResult } from '../../../core/validation/codec.ts'
 import { delay, resolveOptions } from '../../../core/validation/option-schemas.ts'
 import { checkSchema } from '../../../core/validation/standard-schema.ts'
+import { schemaOfSignal } from '../declared-signals.ts'
 import type { ReceiveOptions } from '../definition.ts'
 import { type BranchPosition, isDelivered, type PositionedCall } from '../execution/branch-position.ts'
 import { REPLAYED } from '../execution/timeline.ts'
@@ -56,8 +57,9 @@ export function callReceive(
   options: ReceiveOptions<unknown> = {},
 ): Promise<unknown> {
   return branch.begin('receive', name, async (call) => {
-    const { timeoutMs, schema } = resolveOptions(`receive "${name}"`, Receive, options)
     const { run } = branch
+    const declared = schemaOfSignal('s.receive', run.env.definition.options.signals, name)
+    const { timeoutMs, schema = declared } = resolveOptions(`receive "${name}"`, Receive, options)
     let { row } = call
     if (row?.stage !== STAGE.settled) {
       await mayBegin(branch, REPLAYED)

@@ -28,8 +28,9 @@
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { decodeResult } from '../../../core/validation/codec.ts'
 import { runApplicationCode } from '../../../primitives/callback/run-application-code.ts'
+import { idempotencyKey } from '../../participant/step.ts'
 import { attemptKey, lateAttempts } from '../attempts/late-attempts.ts'
-import { attemptOnce, idempotencyKey } from '../attempts/single-attempt.ts'
+import { attemptOnce } from '../attempts/single-attempt.ts'
 import { type CallRow, STAGE } from '../journal/rows.ts'
 import { never } from './active-calls.ts'
 import type { CompensationCause } from './cancellation.ts'
@@ -151,8 +152,10 @@ async function compensateOne(run: SagaRun, position: string): Promise<boolean> {
   if (run.parkIfYielding()) return never()
   await run.durable()
   let row = run.calls.get(position) as CallRow
-  const stepKey = attemptKey(idempotencyKey(row.caller ?? run.identity, row.step, 'do'), row)
-  const abandoned = reversal.lacksBarrier ? lateAttempts(stepKey).filter(({ success }) => !success) : []
+  const stepIdempotencyKey = attemptKey(idempotencyKey(row.caller ?? run.identity, row.step, 'do'), row)
+  const abandoned = reversal.lacksBarrier
+    ? lateAttempts(stepIdempotencyKey).filter(({ success }) => !success)
+    : []
   const found = (await prepare?.(row)) ?? {
     result: row.outcome === 'done' ? decodeResult(row.result) : undefined,
   }
@@ -203,7 +206,16 @@ async function compensateAgain(
   const key = idempotencyKey(caller, step, phase)
   env.log.warn('a step ended after its compensation; compensating again', { saga: id, step })
   await attemptOnce(
-    { saga: id, sagaName: run.row.name, step, caller, phase, key, epoch: env.guard.epoch, attempt: 1 },
+    {
+      saga: id,
+      sagaName: run.row.name,
+      step,
+      caller,
+      phase,
+      idempotencyKey: key,
+      epoch: env.guard.epoch,
+      attempt: 1,
+    },
     { timeoutMs, abandonTimeoutMs: env.abandonTimeoutMs, signal: neverAborted(), run },
     (context) =>
       runApplicationCode({ turns: [], timeoutMs }, async (supervisor) =>

@@ -42,7 +42,7 @@ export async function runJobAttempt(
   try {
     result = await work({
       id: run.id,
-      key: attempt.key,
+      idempotencyKey: attempt.idempotencyKey,
       attempt: attempt.attempt,
       startedAt: new Date(run.row.startedAtMs),
       signal: attempt.signal,

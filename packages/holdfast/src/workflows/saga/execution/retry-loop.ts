@@ -6,6 +6,7 @@ import { runApplicationCode, type Supervisor } from '../../../primitives/callbac
 import { isPlausibleEpoch } from '../../../primitives/lease/raise-epoch.ts'
 import type { Store } from '../../../store/store.ts'
 import { untilVisible } from '../../../store/transaction/citus-visibility.ts'
+import { idempotencyKey } from '../../participant/step.ts'
 import { type Attempt, attemptKey } from '../attempts/late-attempts.ts'
 import {
   isFinal,
@@ -20,7 +21,6 @@ import {
   type AttemptContext,
   type AttemptPhase,
   attemptOnce,
-  idempotencyKey,
 } from '../attempts/single-attempt.ts'
 import type { AnySaga } from '../definition.ts'
 import { type CallRow, PLAIN_KINDS, STAGE } from '../journal/rows.ts'
@@ -69,11 +69,11 @@ export async function attemptWithRetries<T>(
     caller,
     step,
     phase,
-    key: idempotencyKey(caller, step, phase),
+    idempotencyKey: idempotencyKey(caller, step, phase),
   }
   let row = given
   const rules = row.stage === STAGE.begun ? stepRules(run, row) : compensationRules(run, row, phase)
-  const earlier = new EarlierAttempts(run, attemptKey(about.key, row), row)
+  const earlier = new EarlierAttempts(run, attemptKey(about.idempotencyKey, row), row)
   let unknown = rules.startsUnknown
   for (;;) {
     await untilDue(run, row, limits, earlier)
@@ -158,7 +158,13 @@ async function attemptInTurn<T>(
       const value = await attemptOnce(context, { timeoutMs, abandonTimeoutMs, signal, run }, (attempt) => {
         const limitAtMs = store.clock.monotonic() + timeoutMs
         const running = (async () => work(attempt, supervisor))()
-        current = { key: attemptKey(context.key, call), call, epoch: context.epoch, limitAtMs, running }
+        current = {
+          key: attemptKey(context.idempotencyKey, call),
+          call,
+          epoch: context.epoch,
+          limitAtMs,
+          running,
+        }
         run.attempts.track(current)
         return running
       })
@@ -173,7 +179,7 @@ async function attemptInTurn<T>(
     return {
       error,
       unknown,
-      counts: stores ? transactions.counts(context.key, error, evidence) : !isUnavailable(error),
+      counts: stores ? transactions.counts(context.idempotencyKey, error, evidence) : !isUnavailable(error),
     }
   }
 }

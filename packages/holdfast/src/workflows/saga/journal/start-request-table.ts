@@ -10,6 +10,16 @@ const NOW_MS = {
 }
 const INPUT_BYTES = { postgres: 'octet_length(input)', sqlite: 'length(cast(input as blob))' }
 
+const parameters = (input: string): string => `(
+  name text,
+  input ${input},
+  id text default null,
+  delay_ms bigint default null,
+  priority integer default null,
+  timeout_ms bigint default null,
+  due_at timestamptz default null
+)`
+
 /**
  * `saga_request`: one row per start that SQL or Python has requested, until a worker carries it out. See
  * start-requests.ts. The Python package inserts these rows itself.
@@ -36,15 +46,7 @@ export const startRequestTable: Ddl = ({ table, index, nameOf }, { dialect, bigi
   `create index ${index('saga_request_id')} on ${table('saga_request')} ((coalesce(id, request_id)))`,
   ...(dialect === 'postgres'
     ? [
-        `create function ${nameOf('start')} (
-  name text,
-  input jsonb default null,
-  id text default null,
-  delay_ms bigint default null,
-  priority integer default null,
-  timeout_ms bigint default null,
-  due_at timestamptz default null
-) returns text language plpgsql as ${quoteBody(`declare
+        `create function ${nameOf('start')} ${parameters('jsonb')} returns text language plpgsql as ${quoteBody(`declare
   random_id text := gen_random_uuid();
   now_ms bigint := ${NOW_MS.postgres};
 begin
@@ -56,6 +58,11 @@ begin
     values (random_id, now_ms, name, id, input::text, priority, delay_ms, timeout_ms);
   return coalesce(id, random_id);
 end`)}`,
+        // A literal, a parameter and null have no type. PostgreSQL passes them to the function that takes text.
+        ...['json', 'text default null'].map(
+          (input) => `create function ${nameOf('start')} ${parameters(input)} returns text language sql
+as ${quoteBody(`select ${table('start')}(name, input::jsonb, id, delay_ms, priority, timeout_ms, due_at)`)}`,
+        ),
       ]
     : []),
 ]

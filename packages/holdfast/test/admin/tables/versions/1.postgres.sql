@@ -835,7 +835,7 @@ create index "holdfast_saga_request_order" on "holdfast_saga_request" (name, num
 create index "holdfast_saga_request_id" on "holdfast_saga_request" ((coalesce(id, request_id)));
 create function "holdfast_start" (
   name text,
-  input jsonb default null,
+  input jsonb,
   id text default null,
   delay_ms bigint default null,
   priority integer default null,
@@ -854,6 +854,28 @@ begin
     values (random_id, now_ms, name, id, input::text, priority, delay_ms, timeout_ms);
   return coalesce(id, random_id);
 end $holdfast$;
+create function "holdfast_start" (
+  name text,
+  input json,
+  id text default null,
+  delay_ms bigint default null,
+  priority integer default null,
+  timeout_ms bigint default null,
+  due_at timestamptz default null
+) returns text language sql
+as $holdfast$
+select "holdfast_start"(name, input::jsonb, id, delay_ms, priority, timeout_ms, due_at) $holdfast$;
+create function "holdfast_start" (
+  name text,
+  input text default null,
+  id text default null,
+  delay_ms bigint default null,
+  priority integer default null,
+  timeout_ms bigint default null,
+  due_at timestamptz default null
+) returns text language sql
+as $holdfast$
+select "holdfast_start"(name, input::jsonb, id, delay_ms, priority, timeout_ms, due_at) $holdfast$;
 create table "holdfast_replica_record" (
   collection text not null,
   record_key text collate "C" not null,

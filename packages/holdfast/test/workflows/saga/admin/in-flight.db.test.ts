@@ -34,6 +34,7 @@ describe.each(inThisRun(stores))('readInFlight on $name', ({ open }) => {
     const { store } = opened
     expect(await readInFlight(store)).toEqual({
       inFlight: 0,
+      isCapped: false,
       stuck: 0,
       oldestAgeMs: 0,
       unheld: 0,

@@ -10,7 +10,7 @@ import { until } from '#support/wait'
 import { sql } from '../../../../src/store/sql/sql.ts'
 import type { Store } from '../../../../src/store/store.ts'
 import { readStepHeaders, STEP_HEADERS } from '../../../../src/workflows/participant/http/wire.ts'
-import { idempotencyKey } from '../../../../src/workflows/saga/attempts/single-attempt.ts'
+import { idempotencyKey } from '../../../../src/workflows/saga/../participant/step.ts'
 import type { HttpCall, SagaContext } from '../../../../src/workflows/saga/definition.ts'
 import {
   accountStep,

@@ -19,11 +19,11 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
     const { store } = opened
     const keys: string[] = []
     const add = saga('add', async (s, input: { a: number }) => {
-      const first = await s.step('first', ({ key }) => {
+      const first = await s.step('first', ({ idempotencyKey: key }) => {
         keys.push(key)
         return input.a + 1
       })
-      const second = await s.step('second', first, async ({ input: n, key }) => {
+      const second = await s.step('second', first, async ({ input: n, idempotencyKey: key }) => {
         keys.push(key)
         return { n: n + 1 }
       })
@@ -66,7 +66,7 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
     const undone: unknown[] = []
     const book = saga('book', async (s) => {
       await s.step('flight', () => ({ seat: 7 }), {
-        compensate: ({ result, key }) => void undone.push([key, result]),
+        compensate: ({ result, idempotencyKey: key }) => void undone.push([key, result]),
       })
       await s.transaction('hotel', (tx) => note(tx, s.sagaId, 'room'), {
         compensate: (tx) => note(tx, s.sagaId, 'no room'),
@@ -172,8 +172,8 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
     await using opened = await open()
     const { store } = opened
     const ask = saga('ask', async (s) => {
-      const first = await s.receive<number>('answer')
-      const second = await s.receive<number>('answer')
+      const first = await (s.receive('answer') as Promise<number>)
+      const second = await (s.receive('answer') as Promise<number>)
       return [first, second]
     })
     await using runner = await startRunner(store, [ask])
@@ -191,7 +191,7 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
     const { store } = opened
     const ask = saga('ask', async (s) => {
       try {
-        return await s.receive<string>('answer', { timeoutMs: 20 })
+        return await (s.receive('answer', { timeoutMs: 20 }) as Promise<string>)
       } catch (error) {
         await s.sleep('a little', 30)
         return (error as { code: string }).code
@@ -311,7 +311,7 @@ describe.each(inThisRun(stores))('sagas on $name', ({ open }) => {
               charged() // the charge takes effect, but the branch is aborted before the reply arrives
               await new Promise((_, reject) => signal.addEventListener('abort', () => reject(signal.reason)))
             },
-            { compensate: ({ result, key }) => void undone.push([key, result]) },
+            { compensate: ({ result, idempotencyKey: key }) => void undone.push([key, result]) },
           ),
         hotel: async (b) => {
           await effect

@@ -196,7 +196,7 @@ describe.each(stores)('a child, on $name', ({ open }) => {
     const past = deferred<void>()
     const child = saga('child', async (s) => {
       const forward = await s.pivot('cook', () => past.resolve())
-      return forward.receive<number>('go')
+      return forward.receive('go') as Promise<number>
     })
     const parent = saga('parent', async (s) => {
       await s.child('c', child, undefined, { compensate: ({ result }) => void undone.push(result) })
