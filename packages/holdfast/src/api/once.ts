@@ -1,4 +1,5 @@
 /** Runs an operation once per idempotency key, and replays its result. */
+
 import { createHash } from 'node:crypto'
 import * as v from 'valibot'
 import { HoldfastError } from '../core/errors/errors.ts'
@@ -17,6 +18,7 @@ import { applicationTx, callApplication, refuseNesting } from '../store/orm/appl
 import { sql } from '../store/sql/sql.ts'
 import type { BegunTransaction, TransactionOptions } from '../store/store.ts'
 import { transactionEntries } from '../store/transaction/transaction-options.ts'
+import { runningStep } from '../workflows/saga/attempts/single-attempt.ts'
 import type { Internals } from './internals.ts'
 
 export interface OnceRequest {
@@ -67,7 +69,32 @@ export async function once<Tx, T>(
   )
   const settings = resolveOptions('hf.once', Settings, given)
   refuseNesting('hf.once', owner.store)
-  return (await runOnce(owner, request, work, { ...settings, chosenBy: 'server' })).result
+  const forget = noteOwnKey(owner, request)
+  try {
+    return (await runOnce(owner, request, work, { ...settings, chosenBy: 'server' })).result
+  } catch (error) {
+    forget?.()
+    throw error
+  }
+}
+
+/**
+ * An attempt of a job or a step has one key. A second call with it would get the first call's result, and silently skip its writes.
+ * @throws CONFIG_INVALID for that second call
+ */
+function noteOwnKey({ store }: Internals, { idempotencyKey, scope }: OnceRequest): (() => void) | undefined {
+  const attempt = runningStep.getStore()
+  if (attempt?.key !== idempotencyKey) return undefined
+  attempt.onceCalls ??= new Set()
+  const { onceCalls } = attempt
+  checkArguments(
+    'hf.once',
+    ![...onceCalls].some((call) => call.store === store && call.scope === scope) ||
+      'this attempt has already used its idempotencyKey; give each call its own scope, or use the transaction of the job or the saga',
+  )
+  const call = { store, scope }
+  onceCalls.add(call)
+  return () => onceCalls.delete(call)
 }
 
 export function isScope(name: string, scope: unknown): Check {

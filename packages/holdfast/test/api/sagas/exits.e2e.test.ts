@@ -88,6 +88,7 @@ describe.each(storeKinds)('an operator on %s', (kind) => {
         if (deploy !== undefined) {
           await until(async () => /signal|retry/.test(await stateOf(id)))
           await worker.stop()
+          if (state === 'compensating/code') await advance(hf.worker([]), 2 * HOUR)
           const { subject, parent } = define('print label')
           await hf.worker(deploy === 'removes the saga' ? [parent] : [subject, parent]).start()
           if (code === renamed) await subject.get(id).signal('packed')
@@ -100,7 +101,8 @@ describe.each(storeKinds)('an operator on %s', (kind) => {
         const request = { action: exit, filter: { ids: [id] }, ...FIELDS[exit] } as ActionRequest
         // A skip is refused until the worker has parked the saga.
         await until(async () => (await admin.run(request, ANN)).ids.length === 1)
-        for (const ended of [id, 'a']) await until(async () => /^(completed|failed|cancelled)\//.test(await stateOf(ended)))
+        for (const ended of [id, 'a'])
+          await until(async () => /^(completed|failed|cancelled)\//.test(await stateOf(ended)))
       },
     )
   })

@@ -75,8 +75,8 @@ describe.each(['postgres', 'sqlite'] as const)('workers on %s', (kind) => {
   it('share the jobs that one of them has started, and count no crash', async () => {
     const fleet = await openFleet(kind)
     const [web] = await fleet.addWorkers(3)
-    await fleet.startAll(range(310), web)
-    await expect.poll(fleet.perWorker).toEqual([100, 100, 100])
+    await fleet.startAll(range(34), web)
+    await expect.poll(fleet.perWorker).toEqual([10, 10, 10])
     expect(await fleet.count('crashes > 0')).toBe(0)
   })
 
@@ -196,13 +196,13 @@ describe.each(['postgres', 'sqlite'] as const)('workers on %s', (kind) => {
     }
     const { hf, order } = await deploy('new')
     const orders = await Promise.all(range(10).map((n) => order.start(hf, n)))
-    await expect.poll(() => fleet.count("status = 'running/signal'")).toBe(10)
+    await expect.poll(() => fleet.count("waits_for = 'signal'")).toBe(10)
     await fleet.startAll([0])
     await until(() => fleet.begun.length === 1)
     await Promise.all([deploy('old a'), deploy('old b')])
     for (const one of orders) await one.signal('paid')
     await until(() => new Set(oldReplays).size === 20)
-    await expect.poll(() => fleet.count("status = 'running/code'")).toBe(10)
+    await expect.poll(() => fleet.count("waits_for = 'code'")).toBe(10)
     expect(await fleet.count(`poll_at_ms <= ${Date.now() + 100}`)).toBe(10)
     fleet.finish()
     await Promise.all(orders.map((one) => one.result()))

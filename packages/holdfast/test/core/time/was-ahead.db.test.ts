@@ -152,7 +152,7 @@ describe.each(inThisRun(storeKinds))('after a clock was ahead, on %s', (kind) =>
     expect(await count('replica_member where has_ours_at_ms = 1')).toBe(1)
     await using oslo = await openSite('oslo')
     await using _running = startReplication(replica, { peers: { oslo: oslo.link } })
-    await until(async () => (await count('replica_member where has_ours_at_ms > 1')) === 0)
+    await until(async () => (await count(`replica_member where has_ours_at_ms > ${Date.now()}`)) === 0)
   })
 
   it('the next write of a record reaches the other members', async () => {

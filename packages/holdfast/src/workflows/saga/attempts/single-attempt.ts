@@ -37,6 +37,8 @@ interface RunningStep {
   readonly key: string
   /** The number of ids and random numbers that the step has generated. */
   drawn: number
+  /** The calls of `hf.once` that use this attempt's own key, and have not failed. */
+  onceCalls?: Set<{ readonly store: object; readonly scope: string | undefined }>
 }
 
 export const runningStep = new AsyncLocalStorage<RunningStep>()
