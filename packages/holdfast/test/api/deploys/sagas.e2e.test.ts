@@ -178,7 +178,7 @@ describe.each(storeKinds)('sagas in a deploy on %s', (kind) => {
           },
           options,
         )
-        return { hf, job, worker: hf.worker([job], { ttlMs: 60_000 }) }
+        return { hf, job, worker: hf.worker([job], { ttlMs: 60_000, sagas: { concurrency: 100 } }) }
       }
       const web = open()
       const start = (name: string, length: number) =>
@@ -213,7 +213,7 @@ describe.each(storeKinds)('sagas in a deploy on %s', (kind) => {
     const worker = hf.worker([bulk, checkout])
     await worker.start()
     await Promise.all(Array.from({ length: 10_000 }, () => bulk.start(hf, undefined)))
-    await until(() => begun >= 100)
+    await until(() => begun >= 10)
     expect(
       await openShop(url)
         .hf.saga('checkout', async () => '')

@@ -1,4 +1,5 @@
 /** An operator can end a saga from every state, with no deploy and no help from the services that it calls. */
+import { advance } from 'holdfast/testing'
 import { defineSagaReplies, type SagaContext } from 'holdfast'
 import { type ActionRequest, createAdmin, type SagaAction } from 'holdfast/admin'
 import { describe, expect, it } from 'vitest'
@@ -88,7 +89,7 @@ describe.each(storeKinds)('an operator on %s', (kind) => {
         if (deploy !== undefined) {
           await until(async () => /signal|retry/.test(await stateOf(id)))
           await worker.stop()
-          if (state === 'compensating/code') await advance(hf.worker([]), 2 * HOUR)
+          await advance(hf.worker([]), 2 * HOUR) // a new worker does not wake a retry
           const { subject, parent } = define('print label')
           await hf.worker(deploy === 'removes the saga' ? [parent] : [subject, parent]).start()
           if (code === renamed) await subject.get(id).signal('packed')

@@ -7,7 +7,8 @@
  *
  * So only a *window* of sagas may begin in each period, and one more for each that has finished. The window grows while it
  * is used up and the period's timer is on time. It falls back if the timer is late, or if the runner has begun nothing.
- * Work that waits, and work that is cheap, therefore reaches any limit within a second or two.
+ * Work that waits, and work that is cheap, therefore reaches any limit within a second or two. A saga that waits for the
+ * journal has its work still ahead, so it counts in the next period too.
  *
  * @see Jacobson, "Congestion avoidance and control" (1988)
  */
@@ -18,9 +19,16 @@ const FIRST_WINDOW = 10
 const PERIOD_MS = 250
 const LATE_MS = 250
 
+interface Runner {
+  /** Called at the end of a period in which the window was used up. */
+  onRoom(): void
+  /** Counts the sagas that wait for a commit. */
+  countWriting(): number
+}
+
 export class SlowStart {
   readonly #clock: Clock
-  readonly #onRoom: () => void
+  readonly #runner: Runner
   #window = FIRST_WINDOW
   /** The sagas that have begun in this period, less those that have finished. */
   #recent = 0
@@ -29,10 +37,9 @@ export class SlowStart {
   /** Undefined while the runner begins nothing. */
   #endsAtMs: number | undefined
 
-  /** `onRoom` is called at the end of a period in which the window was used up. */
-  constructor(clock: Clock, onRoom: () => void) {
+  constructor(clock: Clock, runner: Runner) {
     this.#clock = clock
-    this.#onRoom = onRoom
+    this.#runner = runner
   }
 
   /** The number of sagas that may begin now. */
@@ -64,14 +71,15 @@ export class SlowStart {
   #endPeriod(): void {
     const isLate = this.#isLate
     const hadNoRoom = this.#wasFull || this.room === 0
+    const writing = Math.min(this.#recent, this.#runner.countWriting())
     if (isLate || !this.#wasUsed) this.#window = FIRST_WINDOW
-    else if (this.#recent >= this.#window) this.#window *= 2
+    else if (this.#recent >= this.#window && writing < this.#window / 2) this.#window *= 2
     // After a late period, the sagas that have not finished may still have their computation ahead.
-    this.#recent = isLate ? Math.floor(this.#recent / 2) : 0
+    this.#recent = Math.max(writing, isLate ? Math.floor(this.#recent / 2) : 0)
     this.#endsAtMs = undefined
     if (this.#wasUsed || this.#recent > 0) this.#beginPeriod()
     this.#wasUsed = false
     this.#wasFull = false
-    if (hadNoRoom) this.#onRoom()
+    if (hadNoRoom) this.#runner.onRoom()
   }
 }
