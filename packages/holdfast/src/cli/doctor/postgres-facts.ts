@@ -94,12 +94,12 @@ export async function readPostgresFacts(store: Store): Promise<PostgresFacts> {
 /** A trigger runs without the right to execute its function. */
 async function readForbiddenFunctions(store: Store): Promise<string[]> {
   const rows = await store.read<{ name: string }>(
-    `select p.proname::text as name
+    `select distinct p.proname::text as name
        from pg_proc p join pg_namespace n on n.oid = p.pronamespace
       where starts_with(p.proname, $1)
         and case when $2::text is null then n.nspname = any(current_schemas(false)) else n.nspname = $2::text end
         and p.prorettype <> 'trigger'::regtype and not has_function_privilege(p.oid, 'execute')
-      order by p.proname`,
+      order by name`,
     [store.tableName(''), store.schema ?? null],
   )
   return rows.map(({ name }) => name)

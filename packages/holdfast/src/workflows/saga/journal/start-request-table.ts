@@ -61,7 +61,7 @@ end`)}`,
         // A literal, a parameter and null have no type. PostgreSQL passes them to the function that takes text.
         ...['json', 'text default null'].map(
           (input) => `create function ${nameOf('start')} ${parameters(input)} returns text language sql
-as ${quoteBody(`select ${table('start')}(name, input::jsonb, id, delay_ms, priority, timeout_ms, due_at)`)}`,
+as ${quoteBody(`select ${nameOf('start')}(name, input::jsonb, id, delay_ms, priority, timeout_ms, due_at)`)}`,
         ),
       ]
     : []),
