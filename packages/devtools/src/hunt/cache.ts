@@ -2,26 +2,25 @@
 
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
+import { kindOf } from './calls.ts'
+import type { Conflict } from './conflicts.ts'
 import type { HuntFinding } from './finding.ts'
 import { digest, type Gap } from './model.ts'
-import { kindOf, type Pair } from './predict.ts'
 
-/** How far the search of a pair has got. */
+/** How far the search of a conflict has got. */
 type Progress =
-  | { readonly kind: 'clean'; readonly runs: number }
+  | { readonly kind: 'clean' }
   | {
       readonly kind: 'apart' | 'doubtful' | 'unknown' | 'untried'
       readonly reason: string
       readonly remedy?: string | undefined
     }
 
-/** A pair of any kind can have findings, because each of its variants is searched on its own. */
-export type CachedPairResult = Progress & {
+/** A result of any kind can have findings, because each example is searched on its own. */
+export type ConflictResult = Progress & {
   readonly findings: readonly HuntFinding[]
-  /** The results so far, one for each entry of `Pair.variants`. */
-  readonly variants?: readonly CachedPairResult[]
-  /** True if the pair has had its brief search, so that the next run can go deeper. */
-  readonly isBegun?: boolean
+  /** The indexes of the examples that were searched. */
+  readonly searched?: readonly number[]
   /** The tables in which the two calls have used a common row. */
   readonly met?: readonly string[]
   /** Observations that are not findings. */
@@ -29,8 +28,8 @@ export type CachedPairResult = Progress & {
 }
 
 interface Stored {
-  /** The cached results, keyed by pair id. */
-  readonly pairs: Record<string, { readonly key: string; readonly result: CachedPairResult }>
+  /** The cached results, keyed by the id of the conflict. */
+  readonly conflicts: Record<string, { readonly key: string; readonly result: ConflictResult }>
   /** The gaps of the last hunt. */
   gaps?: readonly Gap[]
 }
@@ -40,7 +39,7 @@ const SOURCE =
 
 export class HuntCache {
   readonly #root: string
-  readonly #stored: Stored = { pairs: {} }
+  readonly #stored: Stored = { conflicts: {} }
   #sources: string | undefined
 
   constructor(root: string) {
@@ -49,7 +48,7 @@ export class HuntCache {
     writeFileSync(this.path('.gitignore'), '*\n')
     try {
       Object.assign(this.#stored, JSON.parse(readFileSync(this.path('hunt.json'), 'utf8')))
-    } catch {} // Without a readable file, every pair is tried.
+    } catch {} // Without a readable file, every conflict is tried.
   }
 
   path(name: string): string {
@@ -57,17 +56,18 @@ export class HuntCache {
   }
 
   /** Returns the cached result, unless the code, the schema or the `settings` have changed. */
-  recall(pair: Pair, settings: unknown): CachedPairResult | undefined {
-    const { key, result } = this.#stored.pairs[pair.id] ?? {}
-    if (result?.findings === undefined || key !== this.#keyOf(pair, settings)) return undefined
+  recall(conflict: Conflict, settings: unknown): ConflictResult | undefined {
+    const { key, result } = this.#stored.conflicts[conflict.id] ?? {}
+    if (result?.findings === undefined || key !== this.#keyOf(conflict, settings)) return undefined
     const hasFiles = result.findings.every(({ file = '' }) => existsSync(resolve(this.#root, file)))
     return hasFiles ? result : undefined
   }
 
-  remember(pair: Pair, settings: unknown, result: CachedPairResult): void {
-    if (result.kind === 'unknown' && result.findings.every(({ file }) => file === undefined))
-      delete this.#stored.pairs[pair.id]
-    else this.#stored.pairs[pair.id] = { key: this.#keyOf(pair, settings), result }
+  /** Stores the results, apart from those without a verdict, and the gaps. */
+  remember(results: ReadonlyMap<Conflict, ConflictResult>, settings: unknown, gaps: readonly Gap[]): void {
+    const decided = [...results].filter(([, { kind }]) => kind !== 'unknown' && kind !== 'untried')
+    const entries = decided.map(([one, result]) => [one.id, { key: this.#keyOf(one, settings), result }])
+    Object.assign(this.#stored, { conflicts: Object.fromEntries(entries), gaps })
     writeFileSync(this.path('hunt.json'), JSON.stringify(this.#stored))
   }
 
@@ -76,14 +76,9 @@ export class HuntCache {
     return this.#stored.gaps
   }
 
-  rememberGaps(gaps: readonly Gap[]): void {
-    this.#stored.gaps = gaps
-    writeFileSync(this.path('hunt.json'), JSON.stringify(this.#stored))
-  }
-
   /** Returns the cache key, which includes a hash of the source files. */
-  #keyOf({ variants }: Pair, settings: unknown): string {
-    const calls = variants.flat()
+  #keyOf({ examples }: Conflict, settings: unknown): string {
+    const calls = examples.flat()
     this.#sources ??= digest(sourcesIn(this.#root).map((file) => digest(readFileSync(file, 'utf8'))))
     return digest([
       settings,

@@ -25,8 +25,8 @@ export interface HuntFinding {
   readonly anomaly: RaceAnomaly | 'half done'
   /** The names of the requests A and B. */
   readonly pair: readonly [string, string]
-  /** In a report, the further pairs that have shown this race. */
-  readonly otherPairs?: readonly string[]
+  /** The further routes that have shown this race, or that share its statements. */
+  readonly otherRoutes: readonly string[]
   readonly senders: 'one request' | 'same user' | 'different users' | 'unknown'
   /** Names the harm, unless `difference` does. */
   readonly headline?: string | undefined
@@ -100,6 +100,7 @@ export function huntFindingOf(
     harm,
     anomaly,
     pair: [a.name, b.name],
+    otherRoutes: [],
     senders: sendersOf(scenario),
     headline: headlineOf(finding),
     difference: headline(finding, ['A', 'B']),

@@ -6,6 +6,9 @@
  * changes keep the id. If the code has no telling name, its route stands in: two ids for one race are a nuisance,
  * but one id for two races would hide the second behind the acceptance of the first.
  *
+ * If a request only fails because its rival has deleted or renamed a row, the rival's write is the cause. One such write
+ * breaks every route that reads the row twice, and they are one finding.
+ *
  * @see SARIF 2.1.0, appendix B, "Use of fingerprints by result management systems"
  */
 import { relative } from 'node:path'
@@ -14,19 +17,25 @@ import { harmOf } from '../race/oracle/difference.ts'
 import { byHarm } from '../race/oracle/harm.ts'
 import { textOf } from '../race/report/source-location.ts'
 import type { Frame } from '../race/scheduler/task.ts'
-import { accessesOf, isBookkeeping, isWrite } from '../sql/accesses.ts'
+import { accessesOf, isBookkeeping, isWrite, type TableAccess } from '../sql/accesses.ts'
 import { EMPTY_CATALOG } from '../sql/catalog.ts'
-import { digest } from './model.ts'
+import { digest, type HuntScenario } from './model.ts'
+import { type Use, usesOf } from './uses.ts'
 
 interface Origin {
   /** The names of the calls A and B. */
   readonly names: readonly string[]
   readonly root: string
+  readonly shared: readonly string[]
 }
 
 export interface Identified {
   readonly id: string
   readonly finding: RaceFinding
+}
+
+export function originOf({ actions, shared = [] }: HuntScenario, root: string): Origin {
+  return { names: actions.map(({ name }) => name), root, shared }
 }
 
 /** Returns the distinct races among the findings of one search, which come worst first. */
@@ -35,7 +44,8 @@ export function identify(findings: readonly RaceFinding[], origin: Origin): Iden
     const { label, code } = culpritOf(finding, origin)
     const wrong = wrongDataOf(finding)
     const staleRead = digest([code, racingSteps(finding)[0]?.reads])
-    return { finding, wrong, staleRead, id: idOf(label, [finding.harm, wrong, code]) }
+    const id = removalIdOf(finding, origin) ?? idOf(label, [finding.harm, wrong, code])
+    return { finding, wrong, staleRead, id }
   })
   // Other schedules often show a milder effect of the same stale read, or a part of the same effect.
   return all.filter(
@@ -54,6 +64,52 @@ export function identify(findings: readonly RaceFinding[], origin: Origin): Iden
 export function idOf(label: string, facts: unknown): string {
   const words = label.toLowerCase().match(/[a-z0-9]+/g) ?? ['race']
   return `${words.join('-').slice(0, 80)}-${digest([label, facts]).slice(0, 8)}`
+}
+
+/** Returns the index of the interrupted call, and the uses of its racing statements. */
+export function racingUsesOf(finding: RaceFinding): { readonly task: number; readonly uses: readonly Use[] } {
+  const steps = racingSteps(finding)
+  const task = steps.at(-1)?.task ?? 'A'
+  const statements = steps.filter((step) => step.task === task)
+  return { task: 'AB'.indexOf(task), uses: usesOf({ statements, state: undefined }) }
+}
+
+/** Names the rival's write, if the rows are right and a request fails because a row that it has read is gone. */
+function removalIdOf(
+  { harm, difference, deadlock, steps }: RaceFinding,
+  { names }: Origin,
+): string | undefined {
+  const [victim] = failedTasksOf(difference)
+  if (harm !== 'status' || deadlock !== undefined || victim === undefined) return undefined
+  const own = steps.filter(({ task }) => task === victim)
+  if (own.some(({ error }) => error !== undefined && !LOST_PARENT.test(error))) return undefined
+  const removals = steps
+    .filter(({ task, result }) => task !== victim && result?.rowCount !== 0)
+    .flatMap((step) => accessesOf(step, EMPTY_CATALOG).map((access) => ({ ...access, step })))
+    .filter(({ kind, table, sets = [], step }) => {
+      const reads = own.flatMap((one) => (one.number < step.number ? accessesOf(one, EMPTY_CATALOG) : []))
+      const removes = (read: TableAccess) => kind === 'delete' || sets.some((column) => read.keys.has(column))
+      return reads.some((read) => read.table === table && removes(read))
+    })
+  // The children of a row are deleted first.
+  const removal = removals.at(-1)
+  return (
+    removal &&
+    idOf(names['AB'.indexOf(removal.step.task)] as string, ['removes', removal.kind, removal.table])
+  )
+}
+
+/** The violations of a foreign key and of NOT NULL. */
+const LOST_PARENT = /^2350[23]/
+
+function failedTasksOf(difference: RaceFinding['difference']): string[] {
+  return (difference?.changes ?? []).flatMap((change) =>
+    change.kind === 'result' &&
+    (change.error !== undefined ||
+      change.fields.some(({ path, is }) => path === 'status' && Number(is) >= 500))
+      ? change.task
+      : [],
+  )
 }
 
 function racingSteps({ steps, responsible }: RaceFinding): ReportedStep[] {
@@ -89,12 +145,7 @@ function wrongDataOf(finding: RaceFinding): string[] {
   const tables = raced.length > 0 ? raced : all
   if (columns.length > 0) return sorted([...columns, ...tables])
   const [read] = lastCheckOf(finding).flatMap((step) => accessesOf(step, EMPTY_CATALOG))
-  const fails = difference.changes.some(
-    (change) =>
-      change.kind === 'result' &&
-      (change.error !== undefined ||
-        change.fields.some(({ path, is }) => path === 'status' && Number(is) >= 500)),
-  )
+  const fails = failedTasksOf(difference).length > 0
   return sorted([
     ...tables,
     `${read?.table}(${sorted(read?.keys.keys() ?? [])})`,
@@ -125,12 +176,18 @@ function onlyAddsOrRemoves(step: ReportedStep): boolean {
  * Names the functions from the write up to the one that has also made the read. The writing function alone would
  * not do, because many callers share the `save` of a repository.
  */
-function culpritOf(finding: RaceFinding, { names, root }: Origin): { label: string; code: unknown } {
+function culpritOf(finding: RaceFinding, { names, root, shared }: Origin): { label: string; code: unknown } {
   const steps = racingSteps(finding)
   const write = steps.at(-1)
   const isMutual = write === undefined || finding.deadlock !== undefined
   const route = isMutual ? sorted(names).join(' ') : (names['AB'.indexOf(write.task)] as string)
-  const chain = isMutual ? [] : chainOf(steps.find(({ task }) => task === write.task) as ReportedStep, write)
+  // Without lines, only the SQL shows that many routes run one middleware.
+  const { uses } = racingUsesOf(finding)
+  const last = uses.at(-1)
+  if (!isMutual && last !== undefined && uses.every(({ statement }) => shared.includes(statement)))
+    return { label: `${last.kind} ${last.table}`, code: 'shared' }
+  const read = [...lastCheckOf(finding), ...steps].find(({ task }) => task === write?.task)
+  const chain = isMutual ? [] : chainOf(read as ReportedStep, write)
   const functions = chain.map(functionOf)
   const label = functions.at(-1)
   return label === undefined || functions.includes(undefined)

@@ -28,22 +28,14 @@ export function forkEntries(operations: readonly string[]): [StopCondition, Stop
   return [{ ...entry, tests: [...new Set(operations.map((key) => key.replace(/#[^#]+$/, '')))] }, entry]
 }
 
-/** Packs the images that each search needs into few runs of the tests. Returns the entries of each search. */
-export function planImages(
-  needs: readonly (readonly string[])[],
-  calls: readonly RecordedCall[],
-): StopCondition[][] {
+/** Returns the images of as many searches as one run of the tests can hold. The first search always fits. */
+export function packImages(needs: readonly (readonly string[])[], calls: readonly RecordedCall[]): string[] {
   const bytes = calls.reduce((most, { memoryBytes }) => Math.max(most, memoryBytes ?? 0), 1)
   const memory = Math.min(totalmem(), process.constrainedMemory() || totalmem())
   const limit = Math.min(MAX_IMAGES, (memory * MEMORY_SHARE) / bytes)
-  const batches = new Set<Set<string>>()
-  const chosen = needs.map((keys) => {
-    const batch =
-      [...batches].find((one) => one.size + keys.filter((key) => !one.has(key)).length <= limit) ??
-      new Set<string>()
-    for (const key of keys) batch.add(key)
-    batches.add(batch)
-    return batch
-  })
-  return chosen.map((batch) => forkEntries([...batch]))
+  const images = new Set(needs[0])
+  for (const keys of needs)
+    if (images.size + keys.filter((key) => !images.has(key)).length <= limit)
+      for (const key of keys) images.add(key)
+  return [...images]
 }

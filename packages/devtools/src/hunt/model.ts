@@ -1,8 +1,9 @@
 /** The values that `holdfast` and the application's processes exchange. See docs/design/0042-hunt-at-the-wire.md. */
 import { createHash } from 'node:crypto'
-import type { RaceOptions, RaceReport } from '../race/index.ts'
-import type { StepStatement } from '../race/scheduler/task.ts'
+import type { RaceFinding, RaceOptions, RaceReport } from '../race/index.ts'
+import type { Frame, StepStatement } from '../race/scheduler/task.ts'
 import type { DatabaseState } from './database-state.ts'
+import type { Split } from './splits.ts'
 
 /** The environment variable that holds the `AdapterSettings`. */
 export const SETTINGS_VARIABLE = 'HOLDFAST_HUNT'
@@ -113,7 +114,8 @@ export interface CallEnd extends Pick<Action, 'name' | 'request' | 'status'> {
 export interface RecordedCall extends CallStart, CallEnd, Pick<Action, 'kept' | 'isMoved'> {
   readonly id: number
   readonly atMs: number
-  readonly statements: readonly StepStatement[]
+  /** `frames` has the callers, if the adapter has reported them. */
+  readonly statements: readonly (StepStatement & { readonly frames?: readonly Frame[] | undefined })[]
   /** The number of transactions in which the call may have written. */
   readonly commits: number
   /** Reasons why the call cannot be repeated. */
@@ -142,11 +144,16 @@ export interface StopCondition {
   readonly ports?: readonly number[] | undefined
 }
 
+/** The first request of any test file. One server usually has all routes, so most searches can run there. */
+export const EARLIEST: StopCondition = { script: '*', operations: [], request: '*' }
+
 /** Two actions to interleave, with the time and the database state just before the first action. */
 export interface HuntScenario {
   readonly actions: readonly [Action, Action]
   readonly atMs: number
   readonly state: DatabaseState
+  /** The statements of the actions that many routes share, if no lines are known. See `identity.ts`. */
+  readonly shared?: readonly string[] | undefined
 }
 
 /** A request to check for crashes, followed by the requests that came after it in the recording. */
@@ -159,12 +166,19 @@ export interface CrashScenario extends Omit<HuntScenario, 'actions'> {
 }
 
 export interface Search {
-  /** Identifies the search in later calls. */
-  readonly key: number
   readonly scenario: HuntScenario
   readonly options: RaceOptions
-  /** If true, only the most likely schedules run. */
-  readonly isBrief?: boolean
+  /**
+   * `splits` runs only the splits. `bodies` also confirms those in which only a body differs. `schedules` goes on
+   * with other schedules, as many as `options` allows.
+   */
+  readonly depth: 'splits' | 'bodies' | 'schedules'
+  /** Returns the id of the conflict that a split of A (0) or B (1) searches. */
+  conflictOf?(task: 0 | 1, split: Split): string
+  /** The conflicts whose splits need not run again. */
+  readonly searched?: ReadonlySet<string> | undefined
+  /** True if an earlier search has confirmed this finding. */
+  isKnown?(finding: RaceFinding): boolean
   /** The first action must send these statements. This shows that the process runs the recorded code. */
   readonly expected?: readonly string[] | undefined
   /** For each action that starts from its own recorded rows, the tables that it must write for a verdict. */
@@ -172,17 +186,27 @@ export interface Search {
 }
 
 export interface RemedySearch {
-  /** The key of the search that has found the race. */
-  readonly key: number
-  /** The schedule of the finding. */
-  readonly schedule: string
+  /** A finding of an earlier search, as that search has returned it. */
+  readonly finding: RaceFinding
   readonly seconds: number
 }
 
 export type PairVerdict =
   | {
       readonly kind: 'searched'
-      readonly report: RaceReport
+      readonly scenario: HuntScenario
+      /** Undefined if each split has ended like a serial order. */
+      readonly report: RaceReport | undefined
+      /** The suspected writes that did not happen or were not committed. With these, the search cannot pass. */
+      readonly untested: readonly string[]
+      /** The ids of the conflicts that the actions have had. */
+      readonly conflicts: readonly string[]
+      /** The `statement` of each use in the serial orders. */
+      readonly statements: readonly string[]
+      /** True if the refused action succeeds when it goes first. */
+      readonly passesFirst: boolean
+      /** True if a body has differed in a split. */
+      readonly hasNotes: boolean
       readonly isComplete: boolean
       /** True if the actions worked only after their logins were repeated. */
       readonly needsLogin: boolean
@@ -199,7 +223,7 @@ export type PairVerdict =
    */
   | { readonly kind: 'apart' | 'doubtful' | 'unknown'; readonly reason: string; readonly remedy?: string }
 
-/** A suspected pair that the tests cannot decide. */
+/** A conflict that the tests cannot decide. */
 export interface Gap {
   /** Depends only on the two routes, and on the table in which they did not meet. */
   readonly id: string

@@ -5,13 +5,14 @@
 
 import { setTimeout as delay } from 'node:timers/promises'
 import { HoldfastError, messageOf } from 'holdfast/internal'
-import type { StepStatement } from '../race/scheduler/task.ts'
+import type { Frame } from '../race/scheduler/task.ts'
 import { mayWrite } from '../sql/accesses.ts'
 import { analyze } from '../sql/analyze.ts'
 import { EMPTY_CATALOG } from '../sql/catalog.ts'
 import { isChatter } from '../sql/chatter.ts'
 import { shapeOf } from '../sql/format.ts'
 import { loadSqlParser } from '../sql/parser.ts'
+import { writtenTables } from './calls.ts'
 import type { AdapterChannel } from './channel.ts'
 import { issuedBy } from './credentials.ts'
 import type { DatabaseState } from './database-state.ts'
@@ -34,7 +35,6 @@ import {
   type RecordedCall,
   TRAIL_MS,
 } from './model.ts'
-import { writtenTables } from './predict.ts'
 import { openFront } from './protocols/front.ts'
 import { requestNameOf } from './protocols/requests.ts'
 import { type Response, send } from './protocols/send.ts'
@@ -71,13 +71,15 @@ interface Open {
   readonly atMs: number
   readonly states: Map<string, DatabaseState>
   readonly sent: {
-    statement: StepStatement
+    statement: RecordedCall['statements'][number]
     session: Session
     transaction: Transaction
     isCertain: boolean
   }[]
   readonly obstacles: Set<string>
   readonly writes: WriteLog
+  /** The callers of the next statement, as an adapter has announced them. */
+  frames?: readonly Frame[] | undefined
   ended?: CallEnd
   problem?: string
   release?: (value: unknown) => void
@@ -247,6 +249,7 @@ class Recorder {
             name: ended.name ?? requestNameOf(ended.request as HttpRequest, ended.route),
             issued: answer && issuedBy(answer.headers, answer.body),
           }),
+        frames: (frames: readonly Frame[]) => void Object.assign(callOf(channel()) ?? {}, { frames }),
         obstacle: (text: string) => void callOf(channel())?.obstacles.add(text),
         outside: (target: string) =>
           void callOf(channel())?.obstacles.add(
@@ -326,7 +329,13 @@ class Recorder {
     if (call === undefined) return void (this.#all.length > 0 && this.#background.add(transaction))
     // The code of a Python test waits for its request, and often starts transactions like those of requests.
     const isCertain = group.note.call !== undefined || (call.source !== 'server' && !call.source.isNode)
-    const statement = { task: '', text, values: values.map(keyValue) }
+    const statement = {
+      task: '',
+      text,
+      values: values.map(keyValue),
+      frames: group.note.frames ?? call.frames,
+    }
+    if (!isChatter(text, EMPTY_CATALOG)) call.frames = undefined
     if (call.sent.length < MAX_STATEMENTS) call.sent.push({ statement, session, transaction, isCertain })
     else if (active !== undefined) call.obstacles.add(TOO_LONG)
   }

@@ -1,17 +1,18 @@
 /** Turns recorded calls into what a search needs: actions, rows, and where to pause the command. Pure. */
 import { EMPTY_CATALOG } from '../sql/catalog.ts'
+import { writtenTables } from './calls.ts'
+import type { ConflictNames } from './conflicts.ts'
 import { usesIssued } from './credentials.ts'
 import type { DatabaseState } from './database-state.ts'
+import type { Example } from './examples.ts'
 import type { Action, HuntScenario, RecordedCall, StopCondition } from './model.ts'
-import { type Variant, writtenTables } from './predict.ts'
 import { fits, segmentsOf } from './protocols/requests.ts'
 import type { HuntRecording } from './record.ts'
+import { usesOf } from './uses.ts'
 
 /** The callback of `hunt.operation` exists only in the script that created it, so it cannot run elsewhere. */
-export function canRunAt(variant: Variant, { script, isForked, operations }: StopCondition): boolean {
-  if (isForked || variant[0].image !== undefined)
-    return variant.every(({ image = '' }) => operations.includes(image))
-  return variant.every((call) => call.operation === undefined || call.script === script)
+export function canRunAt(example: Example, { script }: StopCondition): boolean {
+  return example.every((call) => call.operation === undefined || call.script === script)
 }
 
 /**
@@ -19,10 +20,10 @@ export function canRunAt(variant: Variant, { script, isForked, operations }: Sto
  * request, because it is reached soonest. The fallback is the suspected request, which may need stubs from
  * its own test.
  */
-export function entriesOf(variant: Variant, { calls, exitCode }: HuntRecording): StopCondition[] {
-  const { script, isTest } = variant[0]
-  const operations = [...new Set(variant.flatMap(({ operation }) => operation ?? []))].sort()
-  const own = variant.find(({ request }) => request !== undefined)
+export function entriesOf(example: Example, { calls, exitCode }: HuntRecording): StopCondition[] {
+  const { script, isTest } = example[0]
+  const operations = [...new Set(example.flatMap(({ operation }) => operation ?? []))].sort()
+  const own = example.find(({ request }) => request !== undefined)
   if (own === undefined) return [{ script, operations }]
   const listening = { script, operations, server: own.server }
   const listens = !isTest && own.server !== undefined
@@ -48,11 +49,18 @@ function patternOf({ id, script, name, request }: RecordedCall, calls: readonly 
   return patterns.find(isOwn) ?? (patterns.at(-1) as string)
 }
 
-export function scenarioOf([first, second]: Variant, calls: readonly RecordedCall[]): HuntScenario {
+export function scenarioOf(
+  [first, second]: Example,
+  calls: readonly RecordedCall[],
+  names: ConflictNames,
+): HuntScenario {
+  const hasLines = calls.some(({ statements }) => statements.some(({ frames }) => frames))
+  const shared = hasLines ? [] : [first, second].flatMap(usesOf).filter((use) => names.isShared(use))
   return {
     actions: [actionOf(first, calls), actionOf(second, calls)],
     atMs: first.atMs,
     state: first.state as DatabaseState,
+    shared: shared.length === 0 ? undefined : [...new Set(shared.map(({ statement }) => statement))],
   }
 }
 

@@ -1,7 +1,8 @@
 /** Describes how a call uses tables and rows, and when the uses of two calls conflict. Pure. */
 import type { StepStatement } from '../race/scheduler/task.ts'
 import { type StepAccess, stepAccessesOf } from '../race/search/step-accesses.ts'
-import { changesColumnsOf, isBookkeeping, isWrite, mayTouchSameRow } from '../sql/accesses.ts'
+import { changesColumnsOf, isWrite, mayTouchSameRow } from '../sql/accesses.ts'
+import { analyze } from '../sql/analyze.ts'
 import { EMPTY_CATALOG } from '../sql/catalog.ts'
 import { keyText } from '../sql/conditions.ts'
 import { bareName, type DatabaseState, type TableState } from './database-state.ts'
@@ -10,12 +11,12 @@ import { digest, type RecordedCall } from './model.ts'
 export type Row = Readonly<Record<string, string | null | undefined>>
 
 export interface Use extends StepAccess {
-  /** Equal for uses that have the same conflicts. */
-  readonly id: string
+  /** Names the statement by its table and columns. Values, and the columns that a read returns, are left out. */
+  readonly statement: string
   readonly writes: boolean
   readonly inserts: boolean
-  /** False if the statement only joins this table, or only sets columns such as `updated_at`. */
-  readonly isMain: boolean
+  /** True if the statement only joins this table, as the parent of another. */
+  readonly isJoinedParent: boolean
   /** The rows that had the keys of this use before the call. Empty without keys. */
   readonly rows: readonly Row[]
   /** True if the use looks up one existing row, and not the children of some row. No insert changes its result. */
@@ -26,7 +27,9 @@ export interface Use extends StepAccess {
 
 const FOREIGN_KEY = /(_id|Id)$/
 
-type Call = Pick<RecordedCall, 'statements' | 'state'>
+interface Call extends Pick<RecordedCall, 'state'> {
+  readonly statements: readonly StepStatement[]
+}
 
 const usesByCall = new WeakMap<Call, Use[]>()
 
@@ -38,8 +41,8 @@ export function usesOf(call: Call): Use[] {
 
 function analyzed({ statements, state }: Call): Use[] {
   const catalog = state?.catalog ?? EMPTY_CATALOG
-  return stepAccessesOf(statements, catalog).map((access, index, all) => {
-    const { table, kind, columns, sets, locks, yields, keys, counts } = access
+  return stepAccessesOf(withTestTransactionsAsReal(statements), catalog).map((access, index, all) => {
+    const { table, kind, keys, counts, at } = access
     const rows = kind === 'insert' ? [] : rowsWith(keys, rowsOf(state, table))
     const primaryKey = catalog.primaryKeys.find((one) => one.table === table)?.column ?? 'id'
     const isPinned =
@@ -48,14 +51,41 @@ function analyzed({ statements, state }: Call): Use[] {
       [...keys.keys()].some((one) => one === primaryKey || !FOREIGN_KEY.test(one))
     return {
       ...access,
-      id: digest([table, kind, columns, sets, locks, yields, isPinned, ...keys]),
+      statement: nameOf(access),
       writes: isWrite(access),
       inserts: kind === 'insert',
-      isMain: all[index - 1]?.at !== access.at && !sets?.every(isBookkeeping),
+      isJoinedParent:
+        kind === 'read' &&
+        keys.size === 0 &&
+        all
+          .slice(0, index)
+          .some(
+            (one) =>
+              one.at === at &&
+              catalog.foreignKeys.some((key) => key.table === one.table && key.parent === table),
+          ),
       rows,
       isPinned,
       primaryKey,
     }
+  })
+}
+
+function nameOf({ kind, table, keys, sets, columns, locks, computes, yields, counts }: StepAccess): string {
+  const searched = kind === 'read' ? [...keys.keys()] : kind === 'insert' ? [] : columns
+  return digest([kind, table, searched.toSorted(), sets, locks, computes, yields, counts]).slice(0, 12)
+}
+
+/** Within the transaction of a test, the outermost savepoints stand for the transactions of the application. */
+function withTestTransactionsAsReal(statements: readonly StepStatement[]): StepStatement[] {
+  let [isOpen, outermost] = [false, undefined as string | undefined]
+  return statements.map((one) => {
+    const { kind, savepoint } = analyze(one.text)[0] ?? {}
+    if (kind === 'begin' || kind === 'commit' || kind === 'rollback') isOpen = kind === 'begin'
+    isOpen ||= one.with?.before !== undefined
+    if (isOpen || savepoint === undefined || savepoint !== (outermost ?? savepoint)) return one
+    outermost = kind === 'savepoint' ? savepoint : undefined
+    return { ...one, text: kind === 'savepoint' ? 'begin' : 'commit' }
   })
 }
 

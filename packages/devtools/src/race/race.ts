@@ -16,6 +16,7 @@ import {
 } from 'holdfast/internal'
 import * as v from 'valibot'
 import type { SnapshotRow } from './oracle/outcome.ts'
+import type { RaceFinding } from './report/report.ts'
 import type { StepStatement } from './scheduler/task.ts'
 import { SPIN_MS } from './scheduler/watchdog.ts'
 
@@ -146,11 +147,12 @@ export interface Race {
   readonly definition: RaceDefinition
   /** @internal Set by `holdfast hunt`. Returns how far the tasks' clock is ahead in the next run. */
   readonly aheadMs?: () => number
-  /**
-   * @internal Set by `holdfast hunt`. Suggests more points at which to interrupt a task. For example, `[2,
-   * 5]` means after step 2 and after step 5.
-   */
-  readonly windows?: (steps: readonly StepStatement[]) => readonly number[]
+  /** @internal Set by `holdfast hunt`. Returns the first choices of the schedules to run first, given the serial orders. */
+  readonly guesses?: (orders: readonly (readonly StepStatement[])[]) => readonly (readonly number[])[]
+  /** @internal Set by `holdfast hunt`. No other schedules than `guesses` are searched. */
+  readonly onlyGuesses?: boolean
+  /** @internal Set by `holdfast hunt`. True for a finding that an earlier search has confirmed. */
+  readonly isKnown?: ((finding: RaceFinding) => boolean) | undefined
   /** @internal Set by `holdfast hunt`. Ends the search as soon as the stored rows differ. */
   readonly stopsEarly?: boolean
   /** @internal Set by `holdfast hunt`. A refusal by the database is a finding if it ends in status 500. */

@@ -2,27 +2,29 @@ import { join } from 'node:path'
 import { plural } from 'holdfast/internal'
 import { type Command, EXIT, hasFlag, textValue, usageError, wholeNumber } from 'holdfast/internal/cli'
 import { ACCEPTED_FILE, addAccepted, readAccepted } from '../../hunt/accepted.ts'
-import { type CachedPairResult, HuntCache } from '../../hunt/cache.ts'
-import { Confirmation, type ConfirmPairOptions } from '../../hunt/confirm.ts'
+import { type ConflictResult, HuntCache } from '../../hunt/cache.ts'
+import { Confirmation, type ConfirmOptions, type RunCounts } from '../../hunt/confirm.ts'
+import { ConflictNames, conflictsOf } from '../../hunt/conflicts.ts'
 import { crashSuspects } from '../../hunt/crash/suspects.ts'
 import { gapsOf } from '../../hunt/gaps.ts'
-import { predict } from '../../hunt/predict.ts'
 import { type HuntRecording, recordRun, TOO_LONG } from '../../hunt/record.ts'
 import { coverageOf } from '../../hunt/report/coverage.ts'
 import {
+  conflictResultsOf,
   fails,
   failuresOf,
   findingsOf,
   type HuntReport,
   isComplete,
-  pairsOf,
   pairText,
   remarksOf,
   standingOf,
   unsearchedOf,
 } from '../../hunt/report/report.ts'
 import { findingLines, summaryLines } from '../../hunt/report/terminal.ts'
+import { type Suspect, suspectsOf } from '../../hunt/suspects.ts'
 import { usesOf } from '../../hunt/uses.ts'
+import { Progress, secondsNeeded } from './progress.ts'
 import { type HuntSession, withProject } from './with-project.ts'
 import { writeReports } from './write-reports.ts'
 
@@ -36,7 +38,7 @@ export const huntCommand: Command = {
   description: [
     'Runs COMMAND and records its requests with their PostgreSQL statements. Stop a server with Ctrl-C.',
     'With --serve, the server can be in any language. COMMAND then is its client, which calls $APP_URL (Thrift: $APP_PORT), or its tests.',
-    'It then starts two copies of the application, interleaves the suspected pairs, and writes a race file for each confirmed race.',
+    'It then starts two copies of the application, interleaves the requests whose statements conflict, and writes a race file for each confirmed race.',
     'A race changes rows or the class of a status. If only a body differs, that is a note. FOLDER/accepted.json accepts a race.',
     'It also retries each request from each of its commits, and reports those that a crash leaves half done.',
     'The search runs on a clone of the database. That needs the right CREATEDB, and no other session on the database.',
@@ -53,12 +55,13 @@ export const huntCommand: Command = {
     seconds: {
       type: 'string',
       value: 'N',
-      summary: 'the time limit for searching all pairs, after the recording; default 300',
+      summary: 'the time limit for the search, after the recording; default 300',
     },
     schedules: {
       type: 'string',
       value: 'N',
-      summary: 'runs per search; default 16 to 56, depending on the number of writes',
+      summary:
+        'after the first pass, run N schedules for each pair of routes; default: a few, for the most suspicious',
     },
     out: {
       type: 'string',
@@ -68,7 +71,7 @@ export const huntCommand: Command = {
     'accept-gaps': {
       type: 'string',
       value: 'REASON',
-      summary: 'accept the pairs that the tests cannot decide; without COMMAND, those of the last hunt',
+      summary: 'accept the conflicts that the tests cannot decide; without COMMAND, those of the last hunt',
     },
     fresh: { type: 'boolean', summary: 'ignore the cached results of earlier runs' },
     'no-remedies': { type: 'boolean', summary: 'suggest remedies without trying them' },
@@ -103,6 +106,8 @@ export const huntCommand: Command = {
       if (gapReason !== undefined) return acceptLastGaps(out, gapReason)
       throw usageError('COMMAND is missing: run "holdfast hunt -- npm test"')
     }
+    const progress = new Progress(io.err, process.stderr.isTTY === true)
+    const width = Math.max(MIN_WIDTH, process.stdout.columns ?? (Number(io.env.COLUMNS) || DEFAULT_WIDTH))
     const options = {
       seconds: wholeNumber(invocation, 'seconds', { min: 1, max: 86_400 }) ?? 300,
       schedules: wholeNumber(invocation, 'schedules', { min: 10, max: 100_000 }),
@@ -110,7 +115,7 @@ export const huntCommand: Command = {
       out,
       accepted: readAccepted(out),
       fresh: hasFlag(invocation, 'fresh'),
-      progress: (text: string) => io.err(`holdfast: ${text}\n`),
+      width,
     }
     const allow = textValue(invocation, 'allow')?.split(',') ?? []
     const wrong = allow.find((one) => !/^(any|.+:\d+|\/.+|the program .+)$/.test(one))
@@ -119,7 +124,7 @@ export const huntCommand: Command = {
     // Write failing reports first, so that CI does not read an old report if this run crashes or is killed.
     writeReports(invocation, { ...base, requests: 0, results: [], problems: ['the hunt did not finish'] })
     const hunted = await withProject(invocation, { command, serve, root: process.cwd(), allow }, (session) =>
-      runHunt(session, options),
+      runHunt(session, progress, options).finally(() => progress.clear()),
     )
     const { gaps = [] } = hunted
     if (gapReason !== undefined)
@@ -130,9 +135,8 @@ export const huntCommand: Command = {
       )
     const report: HuntReport = { ...base, ...hunted }
     writeReports(invocation, report)
-    const width = Math.max(MIN_WIDTH, process.stdout.columns ?? (Number(io.env.COLUMNS) || DEFAULT_WIDTH))
     const summary = summaryLines(report, width)
-    if (hasFlag(invocation, 'json')) for (const line of summary) options.progress(line)
+    if (hasFlag(invocation, 'json')) for (const line of summary) progress.say(line)
     return {
       exitCode:
         failuresOf(report).length > 0 ? EXIT.problem : isComplete(report) ? EXIT.ok : EXIT.unreachable,
@@ -143,7 +147,10 @@ export const huntCommand: Command = {
         outsideWrites: report.outsideWrites,
         notSearched: unsearchedOf(report),
         gaps: gaps.map((gap) => ({ ...gap, accepted: report.accepted.get(gap.id) })),
-        pairs: pairsOf(report).length,
+        conflicts: conflictResultsOf(report).length,
+        runs: hunted.runs,
+        secondsNeeded: report.secondsNeeded,
+        suspects: hunted.suspects,
         races: findingsOf(report, 'race'),
         halfDone: findingsOf(report, 'half done').map((one) => ({ request: one.pair[0], ...one })),
         notes: findingsOf(report, 'note'),
@@ -176,49 +183,70 @@ async function acceptLastGaps(out: string, reason: string): ReturnType<Command['
   }
 }
 
+interface Hunted extends Omit<HuntReport, 'accepted' | 'acceptedFile'> {
+  readonly suspects: readonly Suspect[]
+  readonly runs: RunCounts
+}
+
 async function runHunt(
-  { project, cache, signal, untilCtrlC }: HuntSession,
-  options: Omit<ConfirmPairOptions, 'signal' | 'known'> & { readonly fresh: boolean },
-): Promise<Omit<HuntReport, 'accepted' | 'acceptedFile'>> {
-  const { progress, schedules, remedies, out, fresh, seconds, accepted } = options
+  { project: given, cache, signal, untilCtrlC }: HuntSession,
+  progress: Progress,
+  options: Omit<ConfirmOptions, 'signal' | 'known' | 'progress' | 'advance'> & {
+    readonly fresh: boolean
+    readonly width: number
+  },
+): Promise<Hunted> {
+  const { schedules, remedies, out, fresh, seconds, accepted, width } = options
+  const project = { ...given, progress: progress.say }
   const recording = await untilCtrlC((stop) => recordRun(project, stop))
   signal.throwIfAborted()
-  const predicted = predict(recording.calls)
-  const pairs = [...predicted, ...crashSuspects(recording.calls)]
+  const { calls, outsideWrites } = recording
+  const suspects = suspectsOf(calls, project.root)
+  progress.showSuspects(suspects, width)
+  const names = new ConflictNames(calls)
+  const predicted = conflictsOf(calls, names)
+  const all = [...predicted, ...crashSuspects(calls)]
   const settings = [project.command, project.serve, project.allow, schedules, remedies, out]
   // A race that is no longer accepted has no file yet.
-  const isUsable = (result: CachedPairResult | undefined) =>
+  const isUsable = (result: ConflictResult | undefined) =>
     !fresh && result?.findings.every((one) => one.file !== undefined || !fails(standingOf(one, accepted)))
-  const known = new Map(
-    pairs.map((pair) => [pair, cache.recall(pair, settings)] as const).filter(([, one]) => isUsable(one)),
+  const remembered = new Map(
+    all.map((one) => [one, cache.recall(one, settings)] as const).filter(([, result]) => isUsable(result)),
   )
-  const open = pairs.filter((pair) => (known.get(pair)?.kind ?? 'untried') === 'untried')
-  if (open.length > 0) progress(`searching for up to ${seconds} s on a clone of the database`)
-  const confirmation = new Confirmation(project, recording, open, { ...options, signal, known })
+  const conflicts = all.filter((one) => !remembered.has(one))
+  if (conflicts.length > 0)
+    progress.say(
+      `searching ${plural(conflicts.length, 'conflict')} for up to ${seconds} s, on a clone of the database`,
+    )
+  const known = [...remembered.values()].flatMap((result) => result?.findings ?? [])
+  const confirmation = new Confirmation(
+    project,
+    recording,
+    { conflicts, names },
+    { ...options, signal, known, progress: progress.say, advance: progress.advance },
+  )
   await confirmation.run()
-  for (const pair of open) cache.remember(pair, settings, confirmation.resultOf(pair))
-  const { calls, outsideWrites } = recording
-  const results = new Map(
-    pairs.map((pair) => [
-      pair,
-      open.includes(pair) ? confirmation.resultOf(pair) : (known.get(pair) as CachedPairResult),
-    ]),
-  )
+  const results = new Map(all.map((one) => [one, remembered.get(one) ?? confirmation.resultOf(one)]))
   const problems = problemsOf(recording, project.serve !== undefined)
   if (predicted.length + problems.length === 0 && !writesAtomically(recording))
     problems.push('the tests wrote to the database, but there was nothing to search for races')
   const gaps = gapsOf(results)
-  cache.rememberGaps(gaps)
+  cache.remember(results, settings, gaps)
+  const { progress: reached, runs } = confirmation
   return {
     gaps,
+    suspects,
+    runs,
+    secondsNeeded: reached.left > 0 && !signal.aborted ? secondsNeeded(reached, all.length) : undefined,
     requests: calls.length,
     calls: coverageOf(calls, results),
     outsideWrites,
     problems,
-    results: [...results].map(([pair, result]) => ({
+    results: [...results].map(([conflict, result]) => ({
       ...result,
-      pair: pair.names,
-      isRemembered: !open.includes(pair),
+      pair: conflict.pair,
+      routes: conflict.routes,
+      isRemembered: remembered.has(conflict),
     })),
   }
 }

@@ -33,7 +33,7 @@ async function runExample(hunt: Command, invocation: Invocation): ReturnType<Com
   const html = textValue(invocation, 'html') ?? join(FOLDER, 'report.html')
   const report = await hunt.run({
     io,
-    positionals: ['node', '--test', join(FOLDER, 'app.test.mjs')],
+    positionals: ['node', '--test', `--test-reporter=./${FOLDER}/failures.mjs`, join(FOLDER, 'app.test.mjs')],
     values: { out: join(FOLDER, 'races'), ...values, html, store: 'embedded-postgres' },
   })
   io.err(`holdfast: the report is in ${html}\n`)

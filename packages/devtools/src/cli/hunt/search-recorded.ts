@@ -5,7 +5,7 @@ import { type Accepted, readAccepted } from '../../hunt/accepted.ts'
 import { repeatCrash } from '../../hunt/crash/finding.ts'
 import { CRASH } from '../../hunt/crash/suspects.ts'
 import { findingsIn, type HuntFinding } from '../../hunt/finding.ts'
-import { type Identified, identify } from '../../hunt/identity.ts'
+import { type Identified, identify, originOf } from '../../hunt/identity.ts'
 import type { RecordedRace } from '../../hunt/race-file.ts'
 import { standingOf } from '../../hunt/report/report.ts'
 import { localSecrets, startingText, withHost } from '../../hunt/search/host.ts'
@@ -59,17 +59,18 @@ export async function searchRecorded(
       const verdict = await withHost(project, start, async (host) => {
         const filled = host.isAlive ? withSecrets(scenario, host.secrets) : scenario
         const searched = await host.search({
-          key: 0,
           scenario: filled,
+          depth: 'schedules',
           options: { schedules: SCHEDULES, ...options },
         })
         return withoutSecrets(searched, host.secrets)
       })
       signal.throwIfAborted()
       if (verdict.kind !== 'searched') throw new HoldfastError('HUNT_FAILED', { reason: verdict.reason })
+      const found = verdict.report as RaceReport
       const report = withRacesOnly(
-        verdict.report,
-        identify(findingsIn(verdict.report), { names, root }),
+        found,
+        identify(findingsIn(found), originOf(verdict.scenario, root)),
         accepted,
       )
       if (!verdict.isComplete && report.finding === undefined)

@@ -3,7 +3,7 @@ import { HoldfastError } from 'holdfast/internal'
 import { accessesOf } from '../../sql/accesses.ts'
 import { EMPTY_CATALOG } from '../../sql/catalog.ts'
 import type { Accepted } from '../accepted.ts'
-import type { CachedPairResult } from '../cache.ts'
+import type { ConflictResult } from '../cache.ts'
 import { type HuntFinding, shownStep } from '../finding.ts'
 import { idOf } from '../identity.ts'
 import type { Project } from '../launch.ts'
@@ -29,13 +29,13 @@ interface Context {
   progress(text: string): void
 }
 
-export async function checkForCrash(call: RecordedCall, context: Context): Promise<CachedPairResult> {
+export async function checkForCrash(call: RecordedCall, context: Context): Promise<ConflictResult> {
   const { project, calls, known, host, entry, out, accepted } = context
   const { secrets } = host
   const scenario = crashScenarioOf(call, calls)
   const verdict = await host.checkCrash(scenario)
   if (verdict.kind === 'unknown') return { ...withoutSecrets(verdict, secrets), findings: [] }
-  const clean = { kind: 'clean', runs: 1, findings: [] } as const
+  const clean = { kind: 'clean', findings: [] } as const
   const actions = scenario.actions.map((one) => (verdict.needsLogin ? one : { ...one, login: undefined }))
   const confirm = () =>
     verdict.halfDone && confirmed({ ...scenario, actions: actions as [Action] }, verdict.halfDone, host)
@@ -127,6 +127,7 @@ function crashFindingOf(
     harm: 'rows',
     anomaly: 'half done',
     pair: [name, CRASH],
+    otherRoutes: [],
     senders: 'one request',
     difference: `a crash can lose: ${missing.join(', ')}`,
     changes: describe(halfDone),

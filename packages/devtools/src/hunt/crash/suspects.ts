@@ -1,11 +1,13 @@
 /** Chooses the recorded requests to check for crashes, and what each check needs from the recording. Pure. */
+
+import { grouped, kindOf, pathOf, varied } from '../calls.ts'
+import type { Conflict } from '../conflicts.ts'
 import type { DatabaseState } from '../database-state.ts'
 import type { CrashScenario, RecordedCall } from '../model.ts'
-import { kindsOf, type Pair, pathOf, varied } from '../predict.ts'
 import { actionOf } from '../scenario.ts'
 import { changedTables, rowsOnlyIn } from '../search/crash-effects.ts'
 
-/** A request with several commits is searched like a pair, with this as its second name. */
+/** A request with several commits is searched like a conflict, with this as its rival. */
 export const CRASH = 'a crash'
 
 /** How many requests of a kind are checked. The first user of a test may never sign in. */
@@ -14,14 +16,15 @@ const LATER_MAX = 30
 const CREDENTIAL_HEADER = /cookie|authorization|token/
 const MIN_TOKEN_LENGTH = 16
 
-export function crashSuspects(calls: readonly RecordedCall[]): Pair[] {
+export function crashSuspects(calls: readonly RecordedCall[]): Conflict[] {
   const suspects = calls.filter(({ request, status, commits }) => request && status < 400 && commits > 1)
-  return kindsOf(suspects).map(([label, all]) => ({
-    id: `${label} × crash`,
-    names: [all[0]?.name ?? '', CRASH],
-    // A check takes a few runs, and a search dozens, so it ranks above every pair.
-    score: 1_000,
-    variants: varied(all, pathOf, CALLS_MAX).map((call) => [call, call]),
+  return [...grouped(suspects, kindOf)].map(([kind, all]) => ({
+    id: `crash ${kind}`,
+    relation: 'crash',
+    suspicion: 'writes twice',
+    pair: [all[0]?.name ?? '', CRASH],
+    routes: [...new Set(all.map(({ name }) => name))],
+    examples: varied(all, pathOf, CALLS_MAX).map((call) => [call, call]),
   }))
 }
 

@@ -73,6 +73,8 @@ export interface SavedSession {
   readonly isInTransaction: boolean
   /** True if the transaction belongs to the test, and the outermost savepoints stand for those of the application. */
   isHeldByTest?: boolean
+  /** True if the call would not rely on its library to begin a transaction. */
+  beginsItself?: boolean
 }
 
 const SETTINGS = `select format('select set_config(%L, %L, false)', name, setting) as text
@@ -115,6 +117,8 @@ export class Session implements DriverClient {
   _ended = false
   /** Set while a fork believes that it is in a transaction of its test. Holds the savepoints that it has made since. */
   ownSavepoints: Set<string> | undefined
+  /** True if a transaction stands in for that of a test. Nothing in the fork may commit it. */
+  isStandIn = false
   readonly #client: Socket
   #upstream: Upstream
   readonly #queue: Buffer[] = []
@@ -218,7 +222,13 @@ export class Session implements DriverClient {
     }
   }
 
-  async restore({ settings, prepared, isInTransaction, isHeldByTest }: SavedSession): Promise<void> {
+  async restore({
+    settings,
+    prepared,
+    isInTransaction,
+    isHeldByTest,
+    beginsItself,
+  }: SavedSession): Promise<void> {
     for (const text of settings) await this.query(text)
     for (const [name, one] of prepared) {
       this.#prepared.set(name, one)
@@ -226,7 +236,9 @@ export class Session implements DriverClient {
     }
     if (!isInTransaction) return
     this.ownSavepoints = new Set()
-    if (!isHeldByTest) await this.query('begin')
+    if (isHeldByTest && beginsItself) return
+    this.isStandIn = isHeldByTest === true
+    await this.query('begin')
   }
 
   /** Continues on another database, with the same settings and prepared statements. */

@@ -1,8 +1,8 @@
 /** Says which of the recorded calls were searched, and why the others were not. Pure. */
-import type { CachedPairResult } from '../cache.ts'
-import { CRASH } from '../crash/suspects.ts'
+import type { ConflictResult } from '../cache.ts'
+import { grouped, kindOf } from '../calls.ts'
+import type { Conflict } from '../conflicts.ts'
 import type { RecordedCall } from '../model.ts'
-import { grouped, kindOf, type Pair } from '../predict.ts'
 
 export interface CallCoverage {
   readonly name: string
@@ -13,34 +13,36 @@ export interface CallCoverage {
 }
 
 const SEARCHED = 'searched'
-/** A call can be in several pairs. The first of these texts that applies describes it. */
+/** A call can be in several conflicts. The first of these texts that applies describes it. */
 export const STATES = {
   searched: SEARCHED,
   unknown: 'no verdict',
   untried: 'not finished in time',
   doubtful: 'behind a lock in memory',
-  clean: 'same SQL as another call',
+  clean: 'same statements as another call',
   apart: 'incompatible rows',
 }
 
 export function coverageOf(
   calls: readonly RecordedCall[],
-  results: ReadonlyMap<Pair, CachedPairResult>,
+  results: ReadonlyMap<Conflict, ConflictResult>,
 ): CallCoverage[] {
   const states = new Set<string>()
-  for (const [{ variants, names }, result] of results)
-    for (const [at, variant] of names[1] === CRASH ? [] : variants.entries()) {
-      const own = result.variants?.[at] ?? result
-      for (const { id } of variant)
-        states.add(`${id} ${own.kind === 'clean' && own.runs > 0 ? SEARCHED : own.kind}`)
-    }
+  for (const [{ examples, relation }, { kind, searched = [] }] of results)
+    for (const [at, example] of relation === 'crash' ? [] : examples.entries())
+      for (const { id } of example) states.add(`${id} ${searched.includes(at) ? SEARCHED : kind}`)
   const stateOf = ({ id }: RecordedCall) =>
     Object.entries(STATES).find(([state]) => states.has(`${id} ${state}`))?.[1]
-  const suspected = new Set(calls.filter(stateOf).map(kindOf))
+  const suspected = new Set(
+    [...results.keys()].flatMap(({ relation, routes }) => (relation === 'crash' ? [] : routes)),
+  )
+  const kinds = new Set(calls.filter(stateOf).map(kindOf))
+  const hasKind = new Set(calls.filter(stateOf).map(({ name }) => name))
   const reasonOf = (call: RecordedCall): string => {
     if (call.statements.length === 0) return 'no SQL'
     if (call.status >= 400) return call.status < 500 ? 'refused' : 'failed'
-    return suspected.has(kindOf(call)) ? 'same SQL as another call' : 'no conflict suspected'
+    const isCovered = kinds.has(kindOf(call)) || (suspected.has(call.name) && !hasKind.has(call.name))
+    return isCovered ? STATES.clean : 'no conflict suspected'
   }
   return [...grouped(calls, ({ name }) => name)].map(([name, all]) => {
     const counts = [...grouped(all, (call) => stateOf(call) ?? reasonOf(call))].map(

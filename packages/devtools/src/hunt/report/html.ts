@@ -65,7 +65,7 @@ function link(finding: HuntFinding, standing: Standing): string {
 }
 
 function card(finding: HuntFinding, standing: Standing, { accepted, acceptedFile }: HuntReport): string {
-  const { id, pair, headline, difference, changes, remedy, file, otherPairs = [] } = finding
+  const { id, pair, headline, difference, changes, remedy, file, otherRoutes } = finding
   const code = (text: string): string => `<code>${escaped(text)}</code>`
   const isCrash = finding.anomaly === 'half done'
   const lanes = isCrash ? { kept: 'before the crash', lost: 'after the crash' } : { A: pair[0], B: pair[1] }
@@ -74,7 +74,7 @@ function card(finding: HuntFinding, standing: Standing, { accepted, acceptedFile
   )
   const facts = [
     ['Differences', changes.length > 1 && !isCrash ? changes.map(escaped).join('<br>') : ''],
-    ['Also in', otherPairs.map(escaped).join('<br>')],
+    ['Also in', otherRoutes.map(escaped).join('<br>')],
     ['Accepted', escaped(accepted.get(id) ?? '')],
     ['Remedy', fails(standing) ? escaped(remedy) : ''],
     ['Repeat', file === undefined ? '' : code(`npx holdfast race ${file}`)],

@@ -2,25 +2,35 @@ import { oneLine } from 'holdfast/internal'
 import { escapeText } from '../../race/report/escape-text.ts'
 import { summaryOf } from '../finding.ts'
 import {
+  byPair,
   coverageNotes,
   fails,
   failuresOf,
   gapText,
   type HuntReport,
   isAllApart,
-  type PairResult,
   pairText,
+  type ReportedResult,
   standingOf,
 } from './report.ts'
 import { raceLines } from './terminal.ts'
 
-/** Returns JUnit XML with one test case for the recording, and one for each race, each gap and each pair without a race. */
+/** Of the conflicts of two routes, one that was searched outweighs those with incompatible rows. */
+const WORST_FIRST = ['unknown', 'untried', 'doubtful', 'clean', 'apart']
+
+function worstOf(all: readonly ReportedResult[]): ReportedResult {
+  return all.toSorted(
+    (a, b) => WORST_FIRST.indexOf(a.kind) - WORST_FIRST.indexOf(b.kind),
+  )[0] as ReportedResult
+}
+
+/** Returns JUnit XML with one test case for the recording, and one for each race, each gap and each pair of routes without a race. */
 export function junitOf(report: HuntReport): string {
   const { results, problems, accepted, gaps = [] } = report
   const element = (tag: string, message: string, lines: readonly string[] = []): string =>
     `<${tag} message="${escapeText(oneLine(message))}">${lines.map(escapeText).join('\n')}</${tag}>`
   const apart = isAllApart(report) ? 'error' : 'skipped'
-  const bodyOf = (result: PairResult): string => {
+  const bodyOf = (result: ReportedResult): string => {
     if (result.kind === 'clean') return ''
     return element(
       { apart, doubtful: 'skipped', unknown: 'error', untried: 'error' }[result.kind],
@@ -37,9 +47,11 @@ export function junitOf(report: HuntReport): string {
       name: gap.id,
       body: element(accepted.has(gap.id) ? 'skipped' : 'error', gapText(gap)),
     })),
-    ...results
-      .filter(({ findings }) => !findings.some((one) => fails(standingOf(one, accepted))))
-      .map((result) => ({ name: pairText(result), body: bodyOf(result) })),
+    ...[...byPair(results)]
+      .filter(
+        ([, all]) => !all.some(({ findings }) => findings.some((one) => fails(standingOf(one, accepted)))),
+      )
+      .map(([name, all]) => ({ name, body: bodyOf(worstOf(all)) })),
   ]
   const count = (tag: string): number => cases.filter(({ body }) => body.startsWith(`<${tag}`)).length
   return `<?xml version="1.0" encoding="UTF-8"?>

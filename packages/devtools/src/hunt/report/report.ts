@@ -4,15 +4,18 @@ import { dirname } from 'node:path'
 import { oneLine, plural } from 'holdfast/internal'
 import { byHarm, type Harm } from '../../race/oracle/harm.ts'
 import type { Accepted } from '../accepted.ts'
-import type { CachedPairResult } from '../cache.ts'
+import type { ConflictResult } from '../cache.ts'
+import { grouped } from '../calls.ts'
 import { CRASH } from '../crash/suspects.ts'
 import type { HuntFinding } from '../finding.ts'
 import type { Gap } from '../model.ts'
-import { grouped } from '../predict.ts'
 import { type CallCoverage, STATES } from './coverage.ts'
 
-export type PairResult = CachedPairResult & {
+/** The result of a conflict, or of a check for crashes. */
+export type ReportedResult = ConflictResult & {
   readonly pair: readonly [string, string]
+  /** Every route that takes part in it. */
+  readonly routes: readonly string[]
   readonly isRemembered: boolean
 }
 
@@ -21,8 +24,10 @@ export interface HuntReport {
   readonly calls?: readonly CallCoverage[]
   /** The tables that were written outside any known call. */
   readonly outsideWrites?: readonly string[]
-  readonly results: readonly PairResult[]
+  readonly results: readonly ReportedResult[]
   readonly gaps?: readonly Gap[]
+  /** Set if the time has expired: the limit that would have been enough. */
+  readonly secondsNeeded?: number | undefined
   /** Reasons why the recording is not complete. */
   readonly problems: readonly string[]
   readonly accepted: Accepted
@@ -49,28 +54,25 @@ export function failuresOf(report: HuntReport): HuntFinding[] {
   return [...findingsOf(report, 'race'), ...findingsOf(report, 'half done')]
 }
 
-/** Returns the results of pairs of requests, without the checks for crashes. */
-export function pairsOf({ results }: Pick<HuntReport, 'results'>): PairResult[] {
+/** Returns the results of the conflicts, without the checks for crashes. */
+export function conflictResultsOf({ results }: Pick<HuntReport, 'results'>): ReportedResult[] {
   return results.filter(({ pair }) => pair[1] !== CRASH)
 }
 
 /** Returns each finding with this standing once, the worst first. */
 export function findingsOf({ results, accepted }: HuntReport, standing: Standing): HuntFinding[] {
-  const examples = results.flatMap((result) =>
-    result.findings.map((finding) => ({ finding, pair: result.pair })),
-  )
-  return [...grouped(examples, ({ finding }) => finding.id).values()]
-    .map((all) => {
-      const finding = all[0]?.finding as HuntFinding
-      const [own, ...pairs] = [finding, ...all].map(({ pair }) => pairText({ pair: [...pair].sort() }))
-      return { ...finding, otherPairs: [...new Set(pairs)].filter((one) => one !== own) }
-    })
+  return [
+    ...grouped(
+      results.flatMap(({ findings }) => findings),
+      ({ id }) => id,
+    ).values(),
+  ]
+    .map((all) => ({
+      ...(all[0] as HuntFinding),
+      otherRoutes: [...new Set(all.flatMap((one) => one.otherRoutes))],
+    }))
     .filter((finding) => standingOf(finding, accepted) === standing)
     .sort((a, b) => byHarm(a.harm, b.harm))
-}
-
-function hasRace({ findings }: CachedPairResult, accepted: Accepted): boolean {
-  return findings.some((finding) => standingOf(finding, accepted) === 'race')
 }
 
 export function acceptGapsCommand({ acceptedFile }: HuntReport): string {
@@ -102,9 +104,9 @@ export function isComplete(report: HuntReport): boolean {
   return openGapsOf(report).length === 0 && !isAllApart(report)
 }
 
-/** True if no pair could be searched, and no gap says so. */
+/** True if no conflict could be searched, and no gap says so. */
 export function isAllApart(report: HuntReport): boolean {
-  const pairs = pairsOf(report)
+  const pairs = conflictResultsOf(report)
   return !report.gaps?.length && pairs.length > 0 && pairs.every(({ kind }) => kind === 'apart')
 }
 
@@ -117,36 +119,50 @@ export function verdictOf(report: HuntReport): string {
   )
   if (counts.length > 0) return `${counts.join(' and ')} confirmed`
   if (!isComplete(report)) return 'no verdict'
-  return report.results.length === 0 ? 'nothing to search' : 'no race found in the searched pairs'
+  return report.results.length === 0 ? 'nothing to search' : 'no race found in the searched conflicts'
 }
 
+/** The first of these that applies describes a route. */
 const LABELS = {
   race: 'with a race',
-  clean: 'searched without a finding',
-  noted: 'with a note or an accepted finding',
-  apart: 'with incompatible rows',
-  doubtful: 'behind a lock in memory',
-  unknown: 'without a verdict',
   untried: 'not finished in time',
+  unknown: 'without a verdict',
+  doubtful: 'behind a lock in memory',
+  noted: 'with a note or an accepted finding',
+  clean: 'searched without a finding',
+  apart: 'with incompatible rows',
+  none: 'without a conflict',
 } as const
 
-/** Returns texts like `3 with a race`. Each pair is counted once. */
-export function countTexts({ requests, results, accepted }: HuntReport): string[] {
-  const pairs = pairsOf({ results })
-  const checked = results.filter((one) => one.pair[1] === CRASH && one.kind === 'clean').length
-  const suspected = results.length - pairs.length
-  const kinds = pairs.map((result) => {
-    if (hasRace(result, accepted)) return 'race'
-    return result.kind === 'clean' && result.findings.length > 0 ? 'noted' : result.kind
-  })
+/** Returns texts like `3 with a race`. Each route is counted once. */
+export function countTexts(report: HuntReport): string[] {
+  const { requests, results, calls = [] } = report
+  const routesWith = (...standings: Standing[]) =>
+    standings
+      .flatMap((one) => findingsOf(report, one))
+      .flatMap(({ pair, otherRoutes }) => [...pair, ...otherRoutes])
+  const states = new Set([
+    ...routesWith('race').map((route) => `${route} race`),
+    ...routesWith('note', 'accepted').map((route) => `${route} noted`),
+    ...conflictResultsOf(report).flatMap(({ routes, kind }) => routes.map((route) => `${route} ${kind}`)),
+  ])
+  const kinds = calls.map(
+    ({ name }) => Object.keys(LABELS).find((kind) => states.has(`${name} ${kind}`)) ?? 'none',
+  )
+  const crashes = results.filter(({ pair }) => pair[1] === CRASH)
+  const routesOf = (some: readonly ReportedResult[]) => new Set(some.flatMap(({ routes }) => routes)).size
+  const checked = routesOf(crashes) - routesOf(crashes.filter(({ kind }) => kind !== 'clean'))
   return [
-    `${plural(requests, 'request')} recorded`,
-    `${plural(pairs.length, 'pair')} suspected`,
-    ...Object.entries(LABELS).flatMap(([kind, label]) => {
-      const { length } = kinds.filter((one) => one === kind)
-      return length === 0 ? [] : `${length} ${label}`
-    }),
-    ...(suspected === 0 ? [] : [`${checked} of ${plural(suspected, 'route')} checked for crashes`]),
+    `${plural(requests, 'request')} to ${plural(calls.length, 'route')} recorded`,
+    ...Object.entries(LABELS)
+      .flatMap(([kind, label]) => {
+        const { length } = kinds.filter((one) => one === kind)
+        return length === 0 ? [] : `${plural(length, 'route')} ${label}`
+      })
+      .map((text, at) => (at === 0 ? text : text.replace(/ routes?/, ''))),
+    ...(crashes.length === 0
+      ? []
+      : [`${checked} of ${plural(routesOf(crashes), 'route')} checked for crashes`]),
   ]
 }
 
@@ -160,10 +176,13 @@ export function coverageTexts({ calls = [], outsideWrites = [] }: HuntReport): s
   )
   return outsideWrites.length === 0
     ? lines
-    : [...lines, `not searched: writes outside any known call, to ${outsideWrites.join(', ')}`]
+    : [
+        ...lines,
+        `Code outside any request, such as a fixture or a job, wrote to ${outsideWrites.join(', ')}. Only requests and operations are searched.`,
+      ]
 }
 
-/** Returns the coverage and the combinations that were not searched, for formats without sections. */
+/** Returns the coverage and the conflicts that were not searched, for formats without sections. */
 export function coverageNotes(report: HuntReport): string[] {
   return [
     ...coverageTexts(report),
@@ -180,12 +199,12 @@ export interface PairGroup {
 
 function groupPairs(
   { results }: HuntReport,
-  textsOf: (result: PairResult) => readonly string[],
+  textsOf: (result: ReportedResult) => readonly string[],
 ): PairGroup[] {
   const groups = new Map<string, string[]>()
   for (const result of results)
     for (const text of textsOf(result).map(oneLine))
-      groups.set(text, [...(groups.get(text) ?? []), pairText(result)])
+      groups.set(text, [...new Set([...(groups.get(text) ?? []), pairText(result)])])
   return [...groups].map(([text, pairs]) => ({ text, pairs }))
 }
 
@@ -193,22 +212,23 @@ function groupPairs(
 export function reasonsOf(report: HuntReport): PairGroup[] {
   return groupPairs(report, (result) => {
     if (result.kind === 'apart') return isAllApart(report) ? [result.reason] : []
-    return [
-      ...new Set((result.variants ?? [result]).flatMap((one) => (one.kind === 'unknown' ? one.reason : []))),
-    ]
+    return result.kind === 'unknown' ? [result.reason] : []
   })
 }
 
-/** Groups the pairs by the reason why some of their suspected combinations of calls were not searched. */
+/** Groups the pairs of routes by the reason why some of their conflicts were not searched. */
 export function unsearchedOf({ results }: HuntReport): PairGroup[] {
   return (['untried', 'unknown', 'apart'] as const).flatMap((kind) => {
-    const pairs = results.flatMap((result) => {
-      const all = result.variants ?? [result]
+    const pairs = [...byPair(results)].flatMap(([text, all]) => {
       const { length } = all.filter((one) => one.kind === kind)
-      return length === 0 ? [] : `${pairText(result)}: ${length} of ${plural(all.length, 'combination')}`
+      return length === 0 ? [] : `${text}: ${length} of ${plural(all.length, 'conflict')}`
     })
     return pairs.length === 0 ? [] : { text: STATES[kind], pairs }
   })
+}
+
+export function byPair(results: readonly ReportedResult[]): Map<string, ReportedResult[]> {
+  return grouped(results, ({ pair }) => pairText({ pair: pair[1] === CRASH ? pair : [...pair].sort() }))
 }
 
 /** Groups the observations that are not findings, such as a setting that stays in the pool. */

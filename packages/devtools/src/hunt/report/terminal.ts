@@ -7,6 +7,7 @@ import { ONE_PROCESS } from '../model.ts'
 import {
   acceptedGapsOf,
   acceptGapsCommand,
+  conflictResultsOf,
   countTexts,
   coverageTexts,
   explanationOf,
@@ -15,7 +16,6 @@ import {
   type HuntReport,
   openGapsOf,
   type PairGroup,
-  pairsOf,
   pairText,
   reasonsOf,
   remarksOf,
@@ -46,12 +46,12 @@ export function findingLines(report: HuntReport, width: number): string[] {
   const failures = failuresOf(report)
   return [
     ...failures.flatMap((finding) => {
-      const { otherPairs: others = [] } = finding
+      const { otherRoutes: others } = finding
       return [
         `${titleOf(finding)}${isRemembered(finding) ? ' (remembered)' : ''}`,
         ...raceLines(finding, width),
-        ...(others.length > 0 ? [`  the same race shows in ${plural(others.length, 'more pair')}:`] : []),
-        ...others.map((pair) => `    ${pair}`),
+        ...(others.length > 0 ? [`  the same cause is in ${plural(others.length, 'more route')}:`] : []),
+        ...others.map((route) => `    ${oneLine(route)}`),
         '',
       ]
     }),
@@ -109,9 +109,9 @@ function stepLines({ steps }: HuntFinding, width: number): string[] {
   })
 }
 
-/** Returns the reasons why pairs were not searched, the verdict, and the number of pairs per result. */
+/** Returns the reasons why conflicts were not searched, the verdict, and the number of routes per result. */
 export function summaryLines(report: HuntReport, width: number): string[] {
-  const { results, problems, acceptedFile } = report
+  const { results, problems, acceptedFile, secondsNeeded } = report
   const [race] = failuresOf(report)
   const gaps = openGapsOf(report)
   const remembered = results.filter(({ isRemembered }) => isRemembered).length
@@ -144,10 +144,14 @@ export function summaryLines(report: HuntReport, width: number): string[] {
     ...(remembered > 0
       ? [`${plural(remembered, 'result')} remembered from an earlier run; --fresh searches again.`]
       : []),
-    ...(results.some(({ kind }) => kind === 'untried')
-      ? ['To continue, run the command again or raise --seconds.']
-      : []),
-    ...(pairsOf(report).some(
+    ...(secondsNeeded === undefined
+      ? []
+      : wrapped(
+          `The time ran out. --seconds ${secondsNeeded} would finish; the same command again continues.`,
+          width,
+          '',
+        )),
+    ...(conflictResultsOf(report).some(
       ({ findings, remarks }) =>
         findings.some(({ harm }) => harm !== 'body') && !remarks?.includes(ONE_PROCESS),
     )
@@ -167,7 +171,7 @@ function groupLines(label: string, { text, pairs }: PairGroup, width: number): s
 }
 
 /** Breaks text at spaces. The first line starts with `prefix`, and the others with as many spaces. */
-function wrapped(text: string, width: number, prefix: string): string[] {
+export function wrapped(text: string, width: number, prefix: string): string[] {
   const lines: string[] = []
   for (const word of oneLine(text).split(' ')) {
     const last = lines.at(-1)

@@ -114,7 +114,7 @@ export class Copy implements ProxyHandler {
   }
 
   async closing(session: Session): Promise<void> {
-    if (this.#turn?.treatment.session === session) await this.#turn.done
+    if (this.#turn?.treatment.session === session || session.isStandIn) await this.#turn?.done
     // The locks must be free before the next step.
     if (session.getTransactionStatus() !== 'I') await session.query('rollback').catch(() => {})
     this.#units.delete(session)
@@ -122,7 +122,7 @@ export class Copy implements ProxyHandler {
   }
 
   /** The body of a task. Sends a request, and ends when the application has finished with it. */
-  async run<T>(action: Action, send: () => Promise<T>, isTypical: (response: T) => boolean): Promise<T> {
+  async run<T>(action: Action, send: () => Promise<T>, statusOf: (response: T) => number): Promise<T> {
     const kind = kindOf(action)
     const [task, interception] = [currentTask.getStore() as Task, this.interception as Interception]
     let finish = (): void => {}
@@ -144,8 +144,10 @@ export class Copy implements ProxyHandler {
     try {
       const response = await this.#withFreePool(send)
       Object.assign(turn, { isAnswered: true, activeMs: performance.now() })
+      await this.#endStandIns(turn, statusOf(response) < 400)
       await this.#untilFinished(turn, this.lingers.get(kind) === false ? 0 : TRAIL_MS)
-      if (!this.lingers.has(kind) && isTypical(response)) this.lingers.set(kind, false)
+      // A declined request does not show what a successful one does.
+      if (!this.lingers.has(kind) && statusOf(response) === action.status) this.lingers.set(kind, false)
       const { session, ending: text } = treatment
       if (session !== undefined) await this.#step(turn, session, { text }, () => session.query(text))
       return response
@@ -236,6 +238,14 @@ export class Copy implements ProxyHandler {
       if (isIdle && this.#parked.length >= PILE) this.#resume()
     }, STUCK_MS)
     return send().finally(() => clearInterval(timer))
+  }
+
+  /** In production, the code that a fixture has replaced would end the transaction of the request. */
+  async #endStandIns(turn: Turn, hasSucceeded: boolean): Promise<void> {
+    const text = hasSucceeded ? 'commit' : 'rollback'
+    for (const [session, { sender }] of this.#units)
+      if (sender === turn && session.isStandIn && session !== turn.treatment.session)
+        await this.#step(turn, session, { text }, () => session.query(text))
   }
 
   async #untilFinished(turn: Turn, quietMs: number): Promise<void> {

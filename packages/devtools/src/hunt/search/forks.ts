@@ -9,7 +9,7 @@
 
 import { messageOf } from 'holdfast/internal'
 import type { StepStatement } from '../../race/scheduler/task.ts'
-import { hasKind } from '../../sql/analyze.ts'
+import { analyze, hasKind } from '../../sql/analyze.ts'
 import type { AdapterChannel } from '../channel.ts'
 import { Clones } from '../clones.ts'
 import type { DatabaseState } from '../database-state.ts'
@@ -39,8 +39,8 @@ interface Order {
 interface ImageStart {
   readonly key: string
   readonly request: HttpRequest
-  /** The local ports of its connections to the proxy. */
-  readonly ports: readonly number[]
+  /** Its connections to the proxy, by their local ports. */
+  readonly connections: readonly { readonly port: number; readonly isAutocommit: boolean }[]
 }
 
 interface Image extends ImageStart {
@@ -48,6 +48,8 @@ interface Image extends ImageStart {
   /** The statements of the call as its test has made it, with the keys of this run. */
   readonly statements: StepStatement[]
   readonly sessions: (SavedSession | undefined)[]
+  /** The port of the connection that has sent each statement. */
+  readonly senders: (number | undefined)[]
   /** The runs for which the image has yet to fork. */
   readonly orders: (Order & { readonly id: number })[]
   wake?: (value?: unknown) => void
@@ -107,7 +109,10 @@ export class ForkedTests {
           this.#targets.set(owner, target)
           if (isOther) await this.#readRows(owner)
           const image = this.#images.get(this.#current.get(owner) ?? '')
-          if (group.sql !== undefined) image?.statements.push({ task: '', ...statementOf(group) })
+          if (group.sql !== undefined) {
+            image?.statements.push({ task: '', ...statementOf(group) })
+            image?.senders.push(session.clientPort)
+          }
           session.reply(await group.run())
         },
       },
@@ -192,13 +197,15 @@ export class ForkedTests {
 
   /** Saves the rows, and the sessions whose clients have these ports. Returns the numbers of the sessions. */
   async #save(owner: AdapterChannel, start: ImageStart): Promise<number[]> {
-    const { key, ports } = start
-    const image: Image = { ...start, atMs: Date.now(), statements: [], sessions: [], orders: [] }
+    const { key, connections } = start
+    const image: Image = { ...start, atMs: Date.now(), statements: [], sessions: [], senders: [], orders: [] }
     this.#images.set(key, image)
     this.#current.set(owner, key)
     await this.#readRows(owner)
     const open = [...(this.#launched as Launched).proxy.sessions]
-    const saved = await Promise.all(ports.map((port) => open.find((one) => one.clientPort === port)?.save()))
+    const saved = await Promise.all(
+      connections.map(({ port }) => open.find((one) => one.clientPort === port)?.save()),
+    )
     image.sessions.push(...saved)
     return saved.map((one) => this.#sessions.push(one) - 1)
   }
@@ -251,10 +258,17 @@ export class ForkedTests {
   }
 }
 
-/** A call that releases a savepoint but never commits runs inside a transaction of its test. */
-function markHeldSessions({ statements, sessions }: Image): void {
-  // The adapter commits the sessions of SQLAlchemy itself, whose savepoints may be the application's own.
-  const releases = statements.some((one) => hasKind(one, 'release') && !one.text.includes('sa_savepoint_'))
-  const commits = statements.some((one) => hasKind(one, 'commit'))
-  for (const session of sessions) if (session) session.isHeldByTest = releases && !commits
+/**
+ * A transaction that was open before the call, and that the call does not end, belongs to the test. The fork then starts
+ * outside it, as a request does in production. A library that is not in autocommit mode would begin its own transaction.
+ */
+function markHeldSessions({ connections, statements, senders, sessions }: Image): void {
+  for (const [at, { port, isAutocommit }] of connections.entries()) {
+    const [session, sent] = [sessions[at], statements.filter((_, step) => senders[step] === port)]
+    if (session === undefined) continue
+    session.isHeldByTest = !sent.some((one) => hasKind(one, 'commit') || hasKind(one, 'rollback'))
+    // An outermost savepoint stands for a BEGIN, except in SQLAlchemy, where it may be the application's own.
+    const { kind, savepoint = '' } = analyze(sent[0]?.text ?? '')[0] ?? {}
+    session.beginsItself = isAutocommit || (kind === 'savepoint' && !savepoint.startsWith('sa_savepoint_'))
+  }
 }

@@ -24,18 +24,19 @@ import {
   untilListening,
 } from '../launch.ts'
 import type { Observe } from '../minimize.ts'
-import type {
-  Action,
-  CrashScenario,
-  DatabaseAddress,
-  HttpRequest,
-  HuntScenario,
-  Lane,
-  PairVerdict,
-  RemedySearch,
-  Search,
-  StopCondition,
-  UsedDatabase,
+import {
+  type Action,
+  type CrashScenario,
+  type DatabaseAddress,
+  EARLIEST,
+  type HttpRequest,
+  type HuntScenario,
+  type Lane,
+  type PairVerdict,
+  type RemedySearch,
+  type Search,
+  type StopCondition,
+  type UsedDatabase,
 } from '../model.ts'
 import { send } from '../protocols/send.ts'
 import { withClient } from '../proxy/upstream.ts'
@@ -50,6 +51,8 @@ import { Searcher, type Server } from './searcher.ts'
 export interface Host {
   /** False once a copy has ended or stopped replying. */
   readonly isAlive: boolean
+  /** How often two actions have run. */
+  readonly runs: number
   search(search: Search): Promise<PairVerdict>
   /** @param isThorough also finds the lines of the writes, and waits for pollers. Both are slow. */
   checkCrash(scenario: CrashScenario, isThorough?: boolean): Promise<CrashVerdict>
@@ -139,6 +142,9 @@ export async function withHost<T>(
       get isAlive() {
         return problem === undefined
       },
+      get runs() {
+        return searcher?.runs ?? 0
+      },
       search: async (search) =>
         unlessForkFailed(search.scenario, await call((one) => one.search(search), search.options.seconds)),
       checkCrash: async (scenario, isThorough = false) =>
@@ -160,7 +166,8 @@ async function joined([a, b]: [RunningCopy, RunningCopy]): Promise<[Server, Serv
 export function startingText({ script, isForked, tests, operations }: StopCondition): string {
   if (isForked)
     return `running ${tests ? plural(tests.length, 'test') : 'the tests'} again, to fork at ${plural(operations.length, 'call')}`
-  return `starting two copies of ${script === '' ? 'the server' : `the command for ${script}`}; this repeats the start-up, with any calls to other services`
+  const copied = { '': 'the server', [EARLIEST.script]: 'the command' }[script] ?? `the command for ${script}`
+  return `starting two copies of ${copied}; this repeats the start-up, with any calls to other services`
 }
 
 export function localSecrets({ env, root }: Pick<Project, 'env' | 'root'>): Secrets {

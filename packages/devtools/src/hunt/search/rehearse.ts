@@ -7,21 +7,16 @@ import { type Race, resolveRaceOptions } from '../../race/race.ts'
 import type { Run } from '../../race/scheduler/run-record.ts'
 import type { Step } from '../../race/scheduler/task.ts'
 import { Execution } from '../../race/search/execution.ts'
-import { serially } from '../../race/search/preemption-search.ts'
-import { accessesOf } from '../../sql/accesses.ts'
+import { faultWithoutConcurrency } from '../../race/search/serial-faults.ts'
+import { chooseOf, type WorkUnit } from '../../race/search/work-unit.ts'
 import type { SqlCatalog } from '../../sql/catalog.ts'
 import { literalsOf, shapeOf } from '../../sql/format.ts'
+import { writtenTables } from '../calls.ts'
 import type { DatabaseState } from '../database-state.ts'
 import { type Action, digest, type HuntScenario, type PairVerdict, type Search } from '../model.ts'
-import { writtenTables } from '../predict.ts'
 import { tablesMet } from '../uses.ts'
 import type { WriteLog } from '../write-log.ts'
-import { windowsOf } from './windows.ts'
 
-/** The number of runs to reserve for the serial orders and for the schedules that the explorer suggests. */
-const GUESSED_RUNS = 16
-/** Short requests are cheap to repeat. A pair with at most 40 steps gets a budget of at least 40 runs. */
-const SHORT = { steps: 40, runs: 40 }
 export const STALL_MS = 10_000
 const UNAUTHORIZED = 401
 
@@ -34,10 +29,11 @@ export function unknown(reason: string): Declined {
   return { kind: 'unknown', reason }
 }
 
-interface Runs {
-  /** Enough for the serial orders, the suggested schedules, and an interruption before each write. */
-  readonly likely: number
-  readonly needed: number
+interface Rehearsal {
+  /** The serial orders AB and BA. The second is undefined if A and B are the same request. */
+  readonly orders: readonly [PairRun, PairRun | undefined]
+  /** True if the second action was recorded as refused, and succeeds when it goes first. */
+  readonly passesFirst: boolean
   /** The suspected writes that did not happen or were not committed. The search can still find a race, but cannot pass. */
   readonly untested: readonly string[]
   /** The tables in which the actions have used a common row. */
@@ -52,32 +48,35 @@ export interface PreparedRace extends Race {
   writes(): readonly WriteLog[]
 }
 
-interface SerialRun {
+export interface PairRun {
   readonly results: Run['results']
   readonly steps: readonly Step[]
   /** The statements of the first and of the second action. */
   readonly sent: readonly [readonly Step[], readonly Step[]]
   readonly catalog: SqlCatalog
   readonly snapshot: Snapshot
+  /** True after a deadlock, or if a transaction or a lock has stayed open. */
+  readonly isFaulty: boolean
 }
 
-export async function withSerialRuns<T>(
-  race: Race,
-  use: (run: (order: number[]) => Promise<SerialRun>) => Promise<T>,
-): Promise<T> {
+/** Runs a serial order, or another schedule. */
+export type RunPair = (unit: number[] | WorkUnit) => Promise<PairRun>
+
+export async function withRuns<T>(race: Race, use: (run: RunPair) => Promise<T>): Promise<T> {
   const options = resolveRaceOptions('hunt', { stallTimeoutMs: STALL_MS })
   const [a, b] = Object.keys(race.definition.tasks)
   const backend = await openPgBackend(race, options)
   try {
     const execution = new Execution(race, options, backend)
-    return await use(async (order) => {
-      const {
-        run: { results, steps },
-        snapshot,
-      } = await execution.run(serially(order))
+    return await use(async (given) => {
+      const unit: WorkUnit = Array.isArray(given) ? { kind: 'serial', order: given, draw: 0 } : given
+      const executed = await execution.run(chooseOf(unit, []))
+      const { run, snapshot } = executed
+      const { results, steps } = run
+      const isFaulty = (run.deadlock ?? faultWithoutConcurrency(['A', 'B'], executed)) !== undefined
       const sentBy = (name?: string): Step[] =>
         steps.filter(({ task, kind }) => task === name && kind === 'statement')
-      return { results, steps, sent: [sentBy(a), sentBy(b)], catalog: backend.catalog(), snapshot }
+      return { results, steps, sent: [sentBy(a), sentBy(b)], catalog: backend.catalog(), snapshot, isFaulty }
     })
   } finally {
     await backend.end()
@@ -85,73 +84,64 @@ export async function withSerialRuns<T>(
 }
 
 /**
- * Runs the actions serially. If both behave as recorded, returns how many runs the search needs.
+ * Runs the actions in both serial orders, and checks that they behave as recorded.
  * @param twice requires two runs to have the same number of steps
- * @param used receives the tables that the actions use
  */
-export function rehearse(
+export async function rehearse(
   race: PreparedRace,
+  runPair: RunPair,
   { scenario, expected = [], contested = [] }: Search,
   twice: boolean,
-  used: Set<string>,
-): Promise<Runs | Declined> {
+): Promise<Rehearsal | Declined> {
   const [first, second] = scenario.actions
-  const [met, logs] = [new Set<string>(), new Map<SerialRun, readonly WriteLog[]>()]
-  return withSerialRuns(race, async (runSerially) => {
-    const runOrder = async (order: number[]): Promise<SerialRun> => {
-      const ran = await runSerially(order)
-      for (const { table } of ran.sent.flat().flatMap((step) => accessesOf(step, ran.catalog)))
-        used.add(table)
-      for (const table of tablesMet(ran.sent, { ...race.state, catalog: ran.catalog })) met.add(table)
-      logs.set(ran, race.writes())
-      return ran
-    }
-    const run = await runOrder([0, 1])
-    const reason = deviationOf(first, run, 0)
-    if (reason !== undefined) return unknown(reason)
-    const sent = new Set(run.sent[0].map(({ text }) => shapeOf(text)))
-    if (!expected.every((shape) => sent.has(shape)))
-      return unknown('this copy did not send the recorded statements')
-    if (twice && (await runOrder([0, 1])).steps.length !== run.steps.length)
-      return unknown('two serial runs sent different statements')
-    const omitted = ({ sent, catalog }: SerialRun, task: 0 | 1): string[] => {
-      const [{ name, writes }, written] = [scenario.actions[task], writtenTables(sent[task], catalog)]
-      const missing = writes.filter((table) => contested[task]?.includes(table) && !written.includes(table))
-      return missing.length === 0 ? [] : [unwrittenText(name, missing)]
-    }
-    const runsFor = (other: SerialRun): Runs | Declined => {
-      const untested = [
-        ...omitted(run, 0),
-        ...omitted(other, 1),
-        ...uncommitted(first, logs.get(run)?.[0]),
-        ...uncommitted(second, logs.get(other)?.[1]),
-      ]
-      // A race file has no `contested`. Its calls may rightly stop meeting once the code is fixed.
-      if (met.size + untested.length === 0 && contested.length > 0 && digest(first) !== digest(second))
-        return { kind: 'apart', reason: 'the calls used different rows' }
-      const likely = GUESSED_RUNS + windowsOf(run.sent[0]).length + windowsOf(other.sent[1]).length
-      const needed = Math.max(likely, run.steps.length > SHORT.steps ? 0 : SHORT.runs)
-      return { likely, needed, untested, met: [...met] }
-    }
-    if (
-      deviationOf(second, run, 1) === undefined &&
-      omitted(run, 1).length === 0 &&
-      met.size > 0 &&
-      uncommitted(second, logs.get(run)?.[1]).length === 0
-    )
-      return runsFor(run)
-    const reversed = await runOrder([1, 0])
-    const other = deviationOf(second, reversed, 1)
-    if (other === undefined) return runsFor(reversed)
-    // The same request has succeeded on the same rows, so the rows cannot explain this failure. The
-    // cause must be in the application's memory.
-    if (digest(first) === digest(second) || contested[1] !== undefined) return unknown(other)
+  const isSame = digest(first) === digest(second)
+  const [met, logs] = [new Set<string>(), new Map<PairRun, readonly WriteLog[]>()]
+  const runOrder = async (order: number[]): Promise<PairRun> => {
+    const ran = await runPair(order)
+    for (const table of tablesMet(ran.sent, { ...race.state, catalog: ran.catalog })) met.add(table)
+    logs.set(ran, race.writes())
+    return ran
+  }
+  const run = await runOrder([0, 1])
+  const reason = deviationOf(first, run, 0)
+  if (reason !== undefined) return unknown(reason)
+  const sent = new Set(run.sent[0].map(({ text }) => shapeOf(text)))
+  if (!expected.every((shape) => sent.has(shape)))
+    return unknown('this copy did not send the recorded statements')
+  if (twice && (await runOrder([0, 1])).steps.length !== run.steps.length)
+    return unknown('two serial runs sent different statements')
+  const omitted = ({ sent, catalog }: PairRun, task: 0 | 1): string[] => {
+    const [{ name, writes }, written] = [scenario.actions[task], writtenTables(sent[task], catalog)]
+    const missing = writes.filter((table) => contested[task]?.includes(table) && !written.includes(table))
+    return missing.length === 0 ? [] : [unwrittenText(name, missing)]
+  }
+  const worksSecond =
+    deviationOf(second, run, 1) === undefined &&
+    omitted(run, 1).length === 0 &&
+    uncommitted(second, logs.get(run)?.[1]).length === 0
+  const reversed = isSame && worksSecond ? undefined : await runOrder([1, 0])
+  const other = worksSecond ? run : (reversed as PairRun)
+  const deviation = deviationOf(second, other, 1)
+  // The same request has succeeded on the same rows, so the rows cannot explain this failure. The
+  // cause must be in the application's memory.
+  if (deviation !== undefined && (isSame || contested[1] !== undefined)) return unknown(deviation)
+  if (deviation !== undefined)
     return {
       kind: 'apart',
-      reason: other,
-      isUnauthorized: statusOf(second, reversed.results[1]) === UNAUTHORIZED,
+      reason: deviation,
+      isUnauthorized: statusOf(second, other.results[1]) === UNAUTHORIZED,
     }
-  })
+  const untested = [
+    ...omitted(run, 0),
+    ...omitted(other, 1),
+    ...uncommitted(first, logs.get(run)?.[0]),
+    ...uncommitted(second, logs.get(other)?.[1]),
+  ]
+  // A race file has no `contested`. Its calls may rightly stop meeting once the code is fixed.
+  if (met.size + untested.length === 0 && contested.length > 0 && !isSame)
+    return { kind: 'apart', reason: 'the calls used different rows' }
+  const passesFirst = second.status >= 400 && statusOf(second, (reversed ?? run).results[1]) < 400
+  return { orders: [run, isSame ? undefined : reversed], passesFirst, untested, met: [...met] }
 }
 
 /** A write that is never committed leaves the same rows in every schedule, so the search would pass blindly. */
@@ -169,8 +159,9 @@ const VARYING = /\d{10}|\d{4}-\d\d-\d\d/
 
 /** Runs both serial orders, and lists their statuses, statements, values and row counts. */
 export function observe(race: Race, { actions }: HuntScenario): Promise<string[]> {
-  return withSerialRuns(race, async (runOrder) =>
-    [await runOrder([0, 1]), await runOrder([1, 0])].flatMap(({ results, sent }) => [
+  const isMirrored = actions[0].request !== undefined && digest(actions[0]) === digest(actions[1])
+  return withRuns(race, async (runOrder) =>
+    [await runOrder([0, 1]), ...(isMirrored ? [] : [await runOrder([1, 0])])].flatMap(({ results, sent }) => [
       ...actions.map((action, at) => String(statusOf(action, results[at]))),
       ...sent
         .flat()
@@ -191,7 +182,7 @@ export function observe(race: Race, { actions }: HuntScenario): Promise<string[]
  * The check is lenient, because a race file must still work after the user has fixed the code. The action may
  * send different SQL, and needs to write only half of the recorded tables.
  */
-function deviationOf(action: Action, { results, sent, catalog }: SerialRun, task: 0 | 1): string | undefined {
+function deviationOf(action: Action, { results, sent, catalog }: PairRun, task: 0 | 1): string | undefined {
   const { name } = action
   const result = results[task]
   if (result !== undefined && 'error' in result)

@@ -16,10 +16,12 @@ import { type Proposal, propose } from '../../race/remedy/propose.ts'
 import { tryRemedies } from '../../race/remedy/try-remedies.ts'
 import { headline } from '../../race/report/difference-text.ts'
 import { type RemedyResult, recommended } from '../../race/report/remedy-result.ts'
-import { wantsRemedies, withRemedies } from '../../race/report/report.ts'
+import { type RaceFinding, type RaceReport, wantsRemedies, withRemedies } from '../../race/report/report.ts'
 import { realNow, wallClock } from '../../race/scheduler/real-time.ts'
+import type { StepStatement } from '../../race/scheduler/task.ts'
 import type { Exploration } from '../../race/search/explorer.ts'
 import { CACHE_MS } from '../../race/search/schedule-runner.ts'
+import { accessesOf } from '../../sql/accesses.ts'
 import { issuedBy, withRenewedCredentials } from '../credentials.ts'
 import { type DatabaseState, type TableCache, writeDatabaseState } from '../database-state.ts'
 import { findingsIn, withHarmlessRemovals } from '../finding.ts'
@@ -38,14 +40,24 @@ import {
 import type { Response } from '../protocols/send.ts'
 import { connectTo, storeOf } from '../proxy/upstream.ts'
 import { RowReader } from '../recorded-rows.ts'
+import { usesOf } from '../uses.ts'
 import { inLanguageOf } from '../wording.ts'
 import { plainResponse, plainRow } from './compared.ts'
 import type { Copy } from './copy.ts'
 import { type CrashVerdict, checkCrash } from './crash-check.ts'
 import { Replayer } from './crash-replayer.ts'
-import { type Declined, observe, type PreparedRace, rehearse, STALL_MS, unknown } from './rehearse.ts'
+import {
+  type Declined,
+  observe,
+  type PreparedRace,
+  type RunPair,
+  rehearse,
+  STALL_MS,
+  unknown,
+  withRuns,
+} from './rehearse.ts'
+import { type Schedule, screen, splitSchedulesOf } from './screen.ts'
 import { RESPONSE, unstablePlaces, withoutPlaces } from './unstable.ts'
-import { windowsOf } from './windows.ts'
 
 /** A running copy of the application. */
 export interface Server {
@@ -93,22 +105,26 @@ type Setting = (typeof SETTINGS | typeof FORK_SETTINGS)[number]
 /** Longer than a second, so that serial runs still show which values depend on the time. */
 const LOOP_MS = 2_000
 
-/** The runs of a brief search, of which four are serial. */
-export const BRIEF_RUNS = 10
+/** Enough schedules for the likely races that need more than a split. */
+const LIKELY_SCHEDULES = 40
 
 interface Found extends Exploration {
   readonly scenario: HuntScenario
   readonly setting: Setting
-  readonly schedules: number
+  readonly schedules: number | undefined
 }
 
 export class Searcher {
+  /** How often two actions have run. */
+  runs = 0
   readonly #application: Application
   readonly #store: ReturnType<typeof storeOf>
   readonly #cache: TableCache = new Map()
   /** Loads the rows. It ends when the clone is dropped. */
   #client: ReturnType<typeof connectTo> | undefined
-  readonly #found = new Map<number, Found>()
+  readonly #found = new Map<RaceFinding, Found>()
+  /** The actions that have sent the same statements twice in a row. */
+  readonly #steady = new Set<string>()
   /** Tables that the application has read only at first. It probably keeps them in a cache. */
   readonly #cachedTables = new Set<string>()
   /** The places that vary by chance, for each pair of actions. */
@@ -191,11 +207,9 @@ export class Searcher {
   }
 
   /** Tries remedies until one removes the race. */
-  async remedy({ key, schedule, seconds }: RemedySearch): Promise<string | undefined> {
-    const { scenario, setting, schedules, ...found } = this.#found.get(key) as Found
+  async remedy({ finding, seconds }: RemedySearch): Promise<string | undefined> {
+    const { scenario, setting, schedules, ...found } = this.#found.get(finding) as Found
     const { tasks, coverage } = found.report
-    const finding = findingsIn(found.report).find((one) => one.schedule === schedule)
-    if (finding === undefined) return undefined
     const endMs = realNow() + seconds * 1_000
     const race = await this.#prepare(scenario, setting)
     const results: RemedyResult[] = []
@@ -206,10 +220,17 @@ export class Searcher {
         stallTimeoutMs: STALL_MS,
       }
       const tried = await tryRemedies(
-        { ...race, stopsEarly: true },
-        { ...found, report: { ...found.report, finding } },
+        {
+          ...race,
+          stopsEarly: true,
+          guesses: splitsOn(scenario, race.state),
+          onlyGuesses: schedules === undefined,
+        },
+        // A trial runs all its splits, even if they are fewer than those of the search.
+        { ...found, report: { ...found.report, finding: schedules ? finding : { ...finding, run: 0 } } },
         limits,
-        (treated, options, trial) => exploreOnce(treated, { ...options, schedules }, trial),
+        (treated, options, trial) =>
+          exploreOnce(treated, { ...options, ...(schedules && { schedules }) }, trial),
         [proposal],
       )
       results.push(...tried)
@@ -242,7 +263,7 @@ export class Searcher {
   ): Promise<SearchAttempt> {
     const first = this.#attempt(search, setting, endMs, used)
     const isDoubtful = await first.then(
-      (one) => (one.kind === 'searched' ? one.report.coverage.unrepeated > 0 : one.isUnstable === true),
+      (one) => (one.kind === 'searched' ? Boolean(one.report?.coverage.unrepeated) : one.isUnstable === true),
       (error) => isHoldfastError(error, 'RACE_SCHEDULE_DIVERGED'),
     )
     if (!isDoubtful || realNow() > endMs) return first
@@ -266,18 +287,84 @@ export class Searcher {
     const [a, b] = this.#application.servers
     for (const { copy } of [a, b]) copy.cacheKeys.clear()
     const race = await this.#prepare(scenario, setting)
-    const runs = await rehearse(race, search, setting === 'no cache', used)
-    if ('reason' in runs) return runs
-    const { likely, needed } = runs
+    const overlaps = a.lanes?.overlaps
+    const screened = await this.#screen(race, search, setting, used)
+    if ('reason' in screened) return screened
+    const { suspects, notes, untested, hasRun, ...facts } = screened
+    const guesses = search.depth === 'splits' ? suspects : [...suspects, ...notes]
+    const explored =
+      guesses.length > 0 || search.depth === 'schedules'
+        ? await this.#explore(race, search, guesses, setting, endMs)
+        : { report: undefined, ignored: [], isComplete: true }
+    if ('reason' in explored) return explored
+    const isOneProcess = (await this.#secondServer(scenario)) !== b
+    if (isOneProcess && a.lanes?.overlaps === overlaps && hasRun)
+      return {
+        kind: 'doubtful',
+        reason: 'they ran in one process, where a mutex in memory or a single connection kept them apart',
+        remedy: 'give the test a pool of connections, or fixed ids and secrets',
+      }
+    return {
+      kind: 'searched',
+      scenario,
+      ...facts,
+      ...explored,
+      untested: [...untested, ...(explored.report?.untested ?? [])],
+      hasNotes: notes.length > 0,
+      needsLogin: setting === 'new login',
+      tables: [...new Set([...used, ...this.#cachedTables])],
+      ignored: [
+        ...ignoredRemarks([...this.#unstableOf(scenario), ...explored.ignored]),
+        ...(isOneProcess ? [ONE_PROCESS] : []),
+      ],
+    }
+  }
+
+  /** Rehearses the actions, and runs their splits. */
+  #screen(race: PreparedRace, search: Search, setting: Setting, used: Set<string>) {
+    const actions = search.scenario.actions.map(digest)
+    const twice = setting === 'no cache' && !actions.every((one) => this.#steady.has(one))
+    return withRuns(race, async (given) => {
+      const run: RunPair = async (unit) => {
+        const ran = await given(unit)
+        const tables = ran.sent
+          .flat()
+          .flatMap((step) => accessesOf(step, ran.catalog).map(({ table }) => table))
+        for (const table of used) if (!tables.includes(table)) this.#cachedTables.add(table)
+        for (const table of tables) used.add(table)
+        return ran
+      }
+      const rehearsal = await rehearse(race, run, search, twice)
+      if ('reason' in rehearsal) return rehearsal
+      if (twice) for (const one of actions) this.#steady.add(one)
+      const { orders, ...facts } = rehearsal
+      const [state, runs] = [{ ...race.state, catalog: orders[0].catalog }, this.runs]
+      const uses = orders.flatMap(
+        (one) => one?.sent.flatMap((statements) => usesOf({ statements, state })) ?? [],
+      )
+      const screened = await screen(run, orders, state, search)
+      return { ...facts, ...screened, statements: uses.map((use) => use.statement), hasRun: this.runs > runs }
+    })
+  }
+
+  /** Lets the explorer judge the guesses. With the depth `schedules`, it goes on with its own. */
+  async #explore(
+    race: PreparedRace,
+    search: Search,
+    guesses: readonly Schedule[],
+    setting: Setting,
+    endMs: number,
+  ): Promise<{ report: RaceReport; ignored: readonly string[]; isComplete: boolean } | Declined> {
+    const { scenario, isKnown } = search
+    const [a, b] = this.#application.servers
     const options = resolveRaceOptions('hunt', {
-      schedules: needed,
       stallTimeoutMs: STALL_MS,
       signal: this.#application.signal,
       ...search.options,
       seconds: Math.max(1, (endMs - realNow()) / 1_000),
     })
-    const overlaps = a.lanes?.overlaps
-    const found = await exploreOnce(race, search.isBrief ? { ...options, schedules: BRIEF_RUNS } : options)
+    const onlyGuesses = search.depth !== 'schedules'
+    const found = await exploreOnce({ ...race, guesses: () => guesses, onlyGuesses, isKnown }, options)
     const report = withHarmlessRemovals(found.report, scenario)
     const { finding, coverage } = report
     if (finding?.anomaly === 'state outlives setup')
@@ -289,47 +376,33 @@ export class Searcher {
         reason: `both claim one key in the cache ${cache}, of which each process has its own copy. If that is not a lock, they race: ${headline(finding, report.tasks)}`,
         remedy: 'run the tests with a cache server, and pass --allow HOST:PORT',
       }
-    const isOneProcess = (await this.#secondServer(scenario)) !== b
-    if (isOneProcess && a.lanes?.overlaps === overlaps)
-      return {
-        kind: 'doubtful',
-        reason: 'they ran in one process, where a mutex in memory or a single connection kept them apart',
-        remedy: 'give the test a pool of connections, or fixed ids and secrets',
-      }
-    // Check that the requests still work. A token may have expired during the search, for example.
-    const stillUsed = new Set<string>()
-    const afterwards = await rehearse(race, search, false, stillUsed)
+    // A search without a race proves little if a token has expired in the meantime, for example.
+    const afterwards =
+      finding === undefined || finding.harm === 'body'
+        ? await withRuns(race, (run) => rehearse(race, run, search, false))
+        : { untested: [] }
     if ('reason' in afterwards) return unknown(`after the search, ${afterwards.reason}`)
-    for (const table of used) if (!stillUsed.has(table)) this.#cachedTables.add(table)
-    // A remedy must survive the likely schedules, and twice as many as the findings took.
-    const took = Math.max(...findingsIn(report).map(({ run }) => run))
-    const schedules = search.options.schedules ?? Math.min(needed, Math.max(likely, 2 * took))
-    if (finding !== undefined) this.#found.set(search.key, { ...found, scenario, setting, schedules })
+    for (const one of findingsIn(report)) {
+      const schedules = one.preemptions > 1 ? Math.max(LIKELY_SCHEDULES, 2 * one.run) : undefined
+      this.#found.set(one, { ...found, scenario, setting, schedules })
+    }
     const remedies =
       wantsRemedies(report, options) && finding?.harm !== 'body'
         ? await tryRemedies(
-            race,
+            { ...race, guesses: splitsOn(scenario, race.state) },
             found,
             options,
             exploreOnce,
             finding && proposalsFor(finding, report.tasks, found.catalog),
           )
-        : []
+        : undefined
     const untested = [...report.untested, ...afterwards.untested]
     // Error responses are not failures here. `rehearse` has checked that they match the recording.
     const ok = finding === undefined && untested.length === 0
     return {
-      kind: 'searched',
-      report: { ...withRemedies(report, remedies), failing: [], untested, ok },
-      needsLogin: setting === 'new login',
-      tables: [...new Set([...used, ...this.#cachedTables])],
-      met: runs.met,
-      ignored: [
-        ...ignoredRemarks([...this.#unstableOf(scenario), ...found.ignored]),
-        ...(isOneProcess ? [ONE_PROCESS] : []),
-      ],
-      isComplete:
-        coverage.seconds < options.seconds || coverage.schedules >= Math.min(needed, options.schedules),
+      report: { ...(remedies ? withRemedies(report, remedies) : report), failing: [], untested, ok },
+      ignored: found.ignored,
+      isComplete: onlyGuesses || coverage.seconds < options.seconds || coverage.schedules >= LIKELY_SCHEDULES,
     }
   }
 
@@ -363,11 +436,11 @@ export class Searcher {
       name: `${first.name} × ${second.name}`,
       definition: { store: this.#store, tasks },
       aheadMs: () => {
+        this.runs += 1
         aheadMs = clock()
         return aheadMs
       },
       compared: ({ t, r }) => (unstable.has(t) ? [] : { t, r: withoutPlaces(plainRow(r), t, unstable) }),
-      windows: windowsOf,
       rejectsServerErrors: true,
       remote: {
         intercept: (interception: Interception) => {
@@ -437,11 +510,10 @@ export class Searcher {
   ): () => Promise<unknown> {
     const { copy } = server
     return async () => {
-      // A declined request does not show what a successful one does.
       const { response, value } = await copy.run(
         action,
         () => server.perform(action, aheadMs(), into),
-        (one) => (one.response?.status ?? 200) === action.status,
+        (one) => one.response?.status ?? 200,
       )
       return response === undefined ? value : plainResponse(response)
     }
@@ -471,6 +543,17 @@ export class Searcher {
     this.#client ??= connectTo(this.#application.database)
     await writeDatabaseState(await this.#client, state, this.#cache)
   }
+}
+
+/** A remedy changes the steps, so a trial finds the splits in its own serial runs. */
+function splitsOn(
+  { actions: [a, b] }: HuntScenario,
+  state: DatabaseState,
+): NonNullable<PreparedRace['guesses']> {
+  const byTask = (steps: readonly StepStatement[] = []) =>
+    [steps.filter(({ task }) => task === 'A'), steps.filter(({ task }) => task === 'B')] as const
+  return ([forward, reversed]) =>
+    splitSchedulesOf([byTask(forward), byTask(reversed)], digest(a) === digest(b) ? [0] : [0, 1], state)
 }
 
 /** A version check would have to remove a column from the rows that the application receives. */

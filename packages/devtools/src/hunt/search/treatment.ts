@@ -69,7 +69,10 @@ const outermost = new WeakMap<Session, string | undefined>()
  */
 export function withoutTestSavepoint(session: Session, text: string): string {
   const [statement, other] = analyze(text)
-  if (statement?.kind === 'commit' || statement?.kind === 'rollback') session.ownSavepoints = undefined
+  if (statement?.kind === 'commit' || statement?.kind === 'rollback') {
+    session.ownSavepoints = undefined
+    session.isStandIn = false
+  }
   if (statement?.savepoint === undefined || other !== undefined) return text
   const { kind, savepoint } = statement
   const isIdle = session.status === 'I'

@@ -6,7 +6,7 @@ import { learnNoise } from '../../race/oracle/learn-noise.ts'
 import { Noise, type Snapshot } from '../../race/oracle/noise.ts'
 import { mapLeaves } from '../../race/oracle/value-tree.ts'
 import type { Race } from '../../race/race.ts'
-import { withSerialRuns } from './rehearse.ts'
+import { withRuns } from './rehearse.ts'
 
 const RUNS = 20
 /** The runs span more than a second, so that a value that depends on the second varies. */
@@ -18,7 +18,7 @@ export const RESPONSE = 'response'
  * @param hasOutside also returns numbers that never repeat, because a stub may count its calls
  */
 export function unstablePlaces(race: Race, hasOutside: boolean): Promise<string[]> {
-  return withSerialRuns(race, async (run) => {
+  return withRuns(race, async (run) => {
     const orders: [Snapshot[], Snapshot[]] = [[], []]
     for (
       let count = 0, endMs = performance.now() + SPAN_MS;

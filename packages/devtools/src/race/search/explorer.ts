@@ -35,6 +35,8 @@ const SHRINK_TRIES = 300
 /** How many serial orders may be rerun slowly to detect durations. A slow run can take a second. */
 const SLOWED_ORDERS = 2
 
+type Hints = Pick<Race, 'guesses' | 'onlyGuesses' | 'stopsEarly' | 'isKnown'>
+
 interface Planned {
   readonly unit: WorkUnit
   /** The first choices of the schedule. Set only if the schedule comes from `PreemptionSearch`. */
@@ -55,7 +57,7 @@ export class Explorer {
   readonly #names: readonly string[]
   readonly #options: ResolvedOptions
   readonly #runner: ScheduleRunner
-  readonly #hints: Pick<Race, 'windows' | 'stopsEarly'>
+  readonly #hints: Hints
   readonly #began = realNow()
   readonly #outcomes = new Set<string>()
   readonly #search: PreemptionSearch
@@ -82,7 +84,7 @@ export class Explorer {
     names: readonly string[],
     options: ResolvedOptions,
     runner: ScheduleRunner,
-    hints: Pick<Race, 'windows' | 'stopsEarly'>,
+    hints: Hints,
   ) {
     this.#hints = hints
     this.#name = name
@@ -98,7 +100,8 @@ export class Explorer {
     if (!failsSerially && replay === undefined) await this.#explore()
     else if (!failsSerially && replay !== undefined) await this.#replay(replay)
     const [worst, ...others] = this.#findings.sorted()
-    const finding = worst && !failsSerially && replay === undefined ? await this.#narrow(worst) : worst
+    const isNew = worst && !failsSerially && replay === undefined && !this.#hints.isKnown?.(worst)
+    const finding = isNew ? await this.#narrow(worst) : worst
     return {
       report: this.#report(finding, others),
       serial: this.#serialRuns,
@@ -183,12 +186,17 @@ export class Explorer {
   }
 
   async #explore(): Promise<void> {
+    const given = this.#hints.guesses?.([...this.#statements.values()]) ?? []
+    const guesses = given.map((choices): Planned => ({ unit: { kind: 'guess', choices } }))
+    const stops = () => this.#hints.stopsEarly === true && this.#findings.hasWorst
+    await this.#runUntil(() => guesses.shift(), stops)
+    if (this.#hints.onlyGuesses || stops()) return
     const priorities = new PrioritySearch({ tasks: this.#names.length, steps: this.#steps })
     this.#priorities = priorities
     const suggested = this.#suggested()
     await this.#runUntil(
       () => (this.#hasBudget() ? (suggested.shift() ?? this.#next(priorities)) : undefined),
-      () => (this.#hints.stopsEarly && this.#findings.hasWorst) || this.#findings.isEnough(this.#now()),
+      () => stops() || this.#findings.isEnough(this.#now()),
     )
     const [worst] = this.#findings.sorted()
     if (worst !== undefined) await this.#shrink(worst)
@@ -202,17 +210,9 @@ export class Explorer {
   /** Returns promising schedules with one preemption each, based on the statements of the serial orders. */
   #suggested(): Planned[] {
     const runs = [...this.#statements].map(([order, steps]) => ({ first: order[0] as number, steps }))
-    const own = suggestPreemptions(this.#names, runs, this.#runner.catalog)
-    const further = runs
-      .flatMap(({ first, steps }) =>
-        (this.#hints.windows?.(steps.filter(({ task }) => task === this.#names[first])) ?? []).map(
-          (length) => ({
-            choices: [...Array.from({ length }, () => first), (first + 1) % this.#names.length],
-          }),
-        ),
-      )
-      .filter(({ choices }) => !own.some((one) => one.choices.join() === choices.join()))
-    return [...own, ...further].map(({ choices }) => ({ unit: { kind: 'guess', choices } }))
+    return suggestPreemptions(this.#names, runs, this.#runner.catalog)
+      .filter(({ choices }) => !this.#suggestions.has(choices.join()))
+      .map(({ choices }) => ({ unit: { kind: 'guess', choices } }))
   }
 
   #next(priorities: PrioritySearch): Planned | undefined {
@@ -318,6 +318,7 @@ export class Explorer {
     if (
       finding === undefined &&
       !this.#interleaved &&
+      !this.#hints.onlyGuesses &&
       this.#search.extent === 'bounded' &&
       this.#options.replay === undefined
     )

@@ -114,10 +114,15 @@ export class ScheduleRunner {
   /** @throws RACE_SCHEDULE_DIVERGED, RACE_UNCONTROLLED_AWAIT or RACE_SETUP_FAILED */
   async run(unit: WorkUnit): Promise<UnitResult> {
     const isSerial = unit.kind === 'serial'
+    // Such a guess has differed before, and its lines tell whether the finding is known.
+    const isTraced =
+      unit.kind === 'guess' && this.#race.onlyGuesses === true && this.#race.isKnown !== undefined
     const executed = await this.#execution.run(chooseOf(unit, this.#names), {
       draw: isSerial ? unit.draw : 0,
       pauseMs: isSerial ? unit.pauseMs : 0,
+      isTraced,
     })
+    if (isTraced) this.#locations.learn(executed.run.steps)
     this.#first ??= executed
     const { run, snapshot } = executed
     const footprints =
@@ -163,18 +168,31 @@ export class ScheduleRunner {
     if (!this.#confirmed.has(judged.wrong.signature)) {
       // A deadlock was observed directly, and needs no confirmation.
       if (run.deadlock !== undefined) await this.#locate(run)
+      else if (await this.#isKnown(executed, judged.wrong))
+        return { finding: this.#diagnosed(executed, judged.wrong) }
       else judged = await this.#confirm(executed, judged.wrong)
     }
     if (judged.wrong === undefined) return judged
     this.#confirmed.add(judged.wrong.signature)
-    const { explanation, difference } = judged.wrong
+    return { finding: this.#diagnosed(executed, judged.wrong) }
+  }
+
+  async #isKnown(executed: ExecutedSchedule, wrong: Wrong): Promise<boolean> {
+    const { isKnown } = this.#race
+    if (isKnown === undefined) return false
+    await this.#locate(executed.run)
+    return isKnown({ ...this.#diagnosed(executed, wrong), decision: undefined, run: 0 })
+  }
+
+  #diagnosed(executed: ExecutedSchedule, { explanation, difference }: Wrong): JudgedFinding {
+    const { run } = executed
     const diagnosis = diagnose({ ...run, changes: difference?.changes }, this.catalog)
     let { anomaly } = diagnosis
     if (anomaly === 'not serializable') {
       if (executed.violated !== undefined) anomaly = 'invariant violated'
       else if (/ failed with /.test(explanation)) anomaly = 'error'
     }
-    return { finding: this.#findingOf(executed, { ...diagnosis, anomaly, explanation }, difference) }
+    return this.#findingOf(executed, { ...diagnosis, anomaly, explanation }, difference)
   }
 
   async #confirm(executed: ExecutedSchedule, first: Wrong): Promise<Judged> {

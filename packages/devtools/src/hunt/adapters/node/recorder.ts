@@ -1,6 +1,8 @@
 /** Reports each request and operation to the `holdfast` process. */
 
 import { AsyncLocalStorage } from 'node:async_hooks'
+import { uptime } from 'node:process'
+import { callStack, isTracing, traceCallStacks } from '../../../race/scheduler/call-stacks.ts'
 import type { CallStart } from '../../model.ts'
 import { hooks, OPERATION } from '../../operation.ts'
 import { isAsset, requestOf } from '../../protocols/requests.ts'
@@ -16,6 +18,8 @@ const BODY_BYTES_MAX = 1_000_000
 /** Only this many characters of a response are scanned for credentials. */
 const RESPONSE_MAX = 16_000
 const FRAMES = 60
+/** Call stacks are slow. A process spends at most this time in calls that record them. */
+const TRACED_MS = 10_000
 
 type Ended = Omit<AdapterEnd, 'id'>
 
@@ -24,8 +28,10 @@ export function startRecorder(adapter: Adapter): void {
   const current = new AsyncLocalStorage<number>()
   adapter.note = () => {
     const call = current.getStore()
-    return call === undefined ? undefined : { call }
+    const frames = callStack()?.()
+    return call === undefined ? undefined : { call, ...(frames?.length && { frames }) }
   }
+  const trace = tracer(() => current.getStore() !== undefined)
   const begin = (given: Pick<CallStart, 'operation' | 'server'>): Promise<number> =>
     channel.call('begin', {
       ...given,
@@ -57,8 +63,11 @@ export function startRecorder(adapter: Adapter): void {
     observeArrival(arrival, (ended, obstacle) => {
       if (obstacle !== undefined) channel.notify('obstacle', obstacle)
       end(id, ended)
+      untrace(ended.status)
     })
     const id = await begin({ server: isInjected ? undefined : servers.indexOf(server) })
+    const untrace = trace(`${request.method} ${request.url?.replace(/\?.*|[^/]*\d[^/]*/g, '')}`)
+    arrival.response.once('close', () => untrace(500))
     handleWith(current, id, arrival)
   }
   watchServers(arrives)
@@ -68,13 +77,37 @@ export function startRecorder(adapter: Adapter): void {
     if (current.getStore() !== undefined) return run()
     const id = await begin({ operation: keyOf(adapter.script(), name) })
     let status = 500
+    const untrace = trace(name)
     try {
       const value = await current.run(id, run)
       status = 200
       return value
     } finally {
       end(id, { name, status })
+      untrace(status)
     }
+  }
+}
+
+/**
+ * Returns a function that records call stacks until its result is called with the status. It does so only until a
+ * call of that name has succeeded, which is enough to name the lines of a route.
+ */
+function tracer(isInCall: () => boolean): (name: string) => (status: number) => void {
+  const known = new Set<string>()
+  let spentMs = 0
+  return (name) => {
+    if (known.has(name) || isTracing() || spentMs > TRACED_MS) return () => {}
+    const beganMs = uptime() * 1_000
+    let stop = (_: number): void => {}
+    const stopped = new Promise<number>((resolve) => {
+      stop = resolve
+    })
+    void traceCallStacks(() => stopped, isInCall).then((status) => {
+      spentMs += uptime() * 1_000 - beganMs
+      if (status < 400) known.add(name)
+    })
+    return stop
   }
 }
 

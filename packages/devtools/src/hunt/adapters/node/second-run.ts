@@ -20,7 +20,7 @@ import type { AddressInfo, Server } from 'node:net'
 import timers from 'node:timers'
 import promises from 'node:timers/promises'
 import { toPlainValue, withBody } from '../../../race/oracle/plain-value.ts'
-import type { Lane, StopCondition } from '../../model.ts'
+import { EARLIEST, type Lane, type StopCondition } from '../../model.ts'
 import { hooks, OPERATION } from '../../operation.ts'
 import { fits } from '../../protocols/requests.ts'
 import { type Adapter, forever, wrap } from './adapter.ts'
@@ -40,6 +40,7 @@ export function awaitEntry(adapter: Adapter, entry: StopCondition): void {
   const operations = new Map<string, () => unknown>()
   let phase: 'running' | 'serving' | 'paused' = 'running'
   let server: Server | undefined
+  const isEarliest = entry.script === EARLIEST.script
   /** The number of requests and operations of the search that are in flight. */
   let searching = 0
 
@@ -78,7 +79,8 @@ export function awaitEntry(adapter: Adapter, entry: StopCondition): void {
   const continues = (): boolean => {
     const hasServer = server !== undefined || (entry.request === undefined && entry.server === undefined)
     const hasOperations = entry.operations.every((key) => operations.has(key))
-    if (phase === 'running' && adapter.script() === entry.script && hasServer && hasOperations) {
+    const hasScript = isEarliest || adapter.script() === entry.script
+    if (phase === 'running' && hasScript && hasServer && hasOperations) {
       stop('serving')
       if (operations.size > 0) noteLanes(adapter)
       void once(door.listen(0, '127.0.0.1'), 'listening').then(() =>
@@ -97,7 +99,7 @@ export function awaitEntry(adapter: Adapter, entry: StopCondition): void {
     // During a search, a handler may call a test's stub server in this process. Allow that request.
     if (arrival.server === door || searching > 0) return arrival.handle()
     if (arrival.isInjected && context.getStore() !== undefined) return arrival.handle()
-    if (phase === 'running' && fits(arrival.request, entry.request)) server = arrival.server
+    if (phase === 'running' && (isEarliest || fits(arrival.request, entry.request))) server = arrival.server
     if (continues()) handleWith(context, 'call', arrival)
   }
   watchHono(arrives, () => context.getStore() !== undefined)

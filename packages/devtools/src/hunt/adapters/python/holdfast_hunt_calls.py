@@ -3,7 +3,6 @@
 import base64
 import collections
 import contextlib
-import contextvars
 import gc
 import io
 import os
@@ -17,7 +16,7 @@ import time
 import types
 import urllib.parse
 
-from sitecustomize import SETTINGS, channel, wrap
+from holdfast_hunt_base import SETTINGS, channel, is_inside, psycopg_connections, sqlalchemy_drivers, wrap
 
 TRANSPORT = {"connection", "content-length", "transfer-encoding", "accept-encoding"}
 IS_SERVED = SETTINGS["isServed"]
@@ -26,7 +25,6 @@ TESTS = SETTINGS.get("entry", {}).get("tests")
 RESUME = 80877200  # see proxy/proxy.ts
 NINJA_ROUTER = "x-ninja-router"  # the header that keeps a request with its router when it is moved to another test
 
-is_inside = contextvars.ContextVar("is_inside", default=False)
 counts, unit_tests, abandoned = collections.Counter(), [""], []
 shared_fixtures, ninja_routers = [], []
 
@@ -90,7 +88,8 @@ def record(test, key, request, outcome):
 def leave_image(key, request):
     """Returns False in the test, and True in each fork of the image. The image itself never returns."""
     sockets = dict(database_sockets())
-    sessions = channel().call("image", {"key": key, "request": request, "ports": list(sockets.values())})
+    connections = [{"port": port, "isAutocommit": is_autocommit(descriptor)} for descriptor, port in sockets.items()]
+    sessions = channel().call("image", {"key": key, "request": request, "connections": connections})
     waiters = [frame.f_locals.get("waiter") for frame in sys._current_frames().values()]
     loop = sys.modules["asyncio"]._get_running_loop() if "asyncio" in sys.modules else None
     task = loop and sys.modules["asyncio"].current_task(loop)
@@ -154,6 +153,12 @@ def database_sockets():
                     yield descriptor, one.getsockname()[1]
             finally:
                 one.detach()
+
+
+def is_autocommit(descriptor):
+    """False if the library begins a transaction by itself, before a statement outside one."""
+    modes = [one.autocommit for one in psycopg_connections if not one.closed and one.fileno() == descriptor]
+    return modes[0] if modes else "asyncpg" not in sqlalchemy_drivers
 
 
 def reconnect(descriptor, session):

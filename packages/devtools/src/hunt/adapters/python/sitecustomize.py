@@ -13,42 +13,12 @@ import os
 import socket
 import sys
 import sysconfig
-import threading
 
-SETTINGS = json.loads(os.environ.get("HOLDFAST_HUNT", "null"))
-PLUMBING = {"django", "sqlalchemy", "sqlmodel", "psycopg", "asgiref", "peewee", "sitecustomize"}
+from holdfast_hunt_base import SETTINGS, channel, is_inside, psycopg_connections, sqlalchemy_drivers, wrap
+
+PLUMBING = {"django", "sqlalchemy", "sqlmodel", "psycopg", "asyncpg", "asgiref", "peewee", "sitecustomize", "holdfast_hunt_base"}
 STANDARD_LIBRARY = sysconfig.get_path("stdlib")
 MAX_FRAMES = 12
-
-
-class Channel:
-    """Calls the `holdfast` process. A forked worker opens its own channel."""
-
-    def __init__(self):
-        self.pid, self.lock, self.ports = os.getpid(), threading.RLock(), {}
-        self.socket = socket.socket(socket.AF_UNIX)
-        self.socket.connect(SETTINGS["socket"])
-        self.lines = self.socket.makefile("rb")
-        self.call("hello", {"pid": self.pid, "isNode": False})
-
-    def call(self, method, value):
-        with self.lock:
-            self.socket.sendall(json.dumps({"id": 1, "method": method, "value": value}).encode() + b"\n")
-            reply = json.loads(self.lines.readline())
-        if "error" in reply:
-            raise RuntimeError(f"holdfast hunt: {reply['error']}")
-        return reply.get("value")
-
-
-def channel(opened=[]):
-    if not opened or opened[-1].pid != os.getpid():
-        opened.append(Channel())
-    return opened[-1]
-
-
-def wrap(holder, name, around):
-    original = getattr(holder, name)
-    setattr(holder, name, lambda *args, **kwargs: around(original, *args, **kwargs))
 
 
 # Connections
@@ -78,6 +48,7 @@ def patch_psycopg(psycopg):
 
     for connection in (psycopg.Connection, psycopg.AsyncConnection):
         connection.connect = redirected(connection.connect.__func__)
+        wrap(connection, "__init__", lambda init, self, *args, **kwargs: (init(self, *args, **kwargs), psycopg_connections.add(self))[0])
     psycopg.connect = psycopg.Connection.connect
     for cursor in (psycopg.Cursor, psycopg.AsyncCursor):
         wrap(cursor, "execute", lambda run, self, query, *args, **kwargs: run(self, located(query), *args, **kwargs))
@@ -93,6 +64,7 @@ def patch_psycopg2(psycopg2):
         connection = original(tools.make_dsn(dsn, **proxied(tools.parse_dsn(dsn))), *args, **kwargs)
         if type(connection) is tools.connection:
             connection.cursor_factory = Cursor
+        psycopg_connections.add(connection)
         return connection
 
     wrap(psycopg2, "_connect", connect)
@@ -107,6 +79,11 @@ def patch_asyncpg(utils):
         return [("127.0.0.1", port)], parameters._replace(ssl=None, sslmode=utils.SSLMode.disable)
 
     wrap(utils, "_parse_connect_dsn_and_args", parse)
+
+
+def patch_asyncpg_connection(module):
+    for name in ("execute", "_execute", "_executemany"):
+        wrap(module.Connection, name, lambda run, self, query, *args, **kwargs: run(self, located(query), *args, **kwargs))
 
 
 # Source lines
@@ -127,7 +104,7 @@ def callers():
 def is_other_task():
     """True in a task of the event loop that belongs to no call, such as a poller."""
     has_loop = "asyncio" in sys.modules and sys.modules["asyncio"]._get_running_loop() is not None
-    return has_loop and not sys.modules["holdfast_hunt_calls"].is_inside.get()
+    return has_loop and not is_inside.get()
 
 
 def qualified_name(frame):
@@ -139,9 +116,18 @@ def qualified_name(frame):
 
 def located(sql):
     """Appends the call stack to a statement, as a comment. In a recording, this marks background work."""
-    is_wanted = is_other_task() if SETTINGS["role"] == "tests" else SETTINGS["role"] == "copy" or "run" in SETTINGS
-    if not is_wanted or not isinstance(sql, str) or not sql or "/*holdfast=" in sql:
+    if not isinstance(sql, str) or not sql or "/*holdfast=" in sql:
         return sql
+    role = SETTINGS["role"]
+    if is_other_task() if role == "tests" else role == "copy" or "run" in SETTINGS:
+        return f"{sql}\n/*holdfast={base64.b64encode(json.dumps(stack()).encode()).decode()}*/"
+    # A recorded statement stays as it is, because a test may inspect it.
+    if role == "server" or (role == "tests" and is_inside.get()):
+        channel().call("frames", stack())
+    return sql
+
+
+def stack():
     frames = []
     for frame in callers():
         file = frame.f_code.co_filename
@@ -151,8 +137,7 @@ def located(sql):
             name = getattr(frame.f_code, "co_qualname", None) or qualified_name(frame)
             frames.append({"file": os.path.abspath(file), "line": frame.f_lineno, "column": 1, "isOwn": not is_dependency, "name": name})
     # The report compares the callers of a line, so the depth of a dependency must not cut them off.
-    frames = [frame for at, frame in enumerate(frames) if at < MAX_FRAMES or frame["isOwn"]]
-    return f"{sql}\n/*holdfast={base64.b64encode(json.dumps(frames).encode()).decode()}*/"
+    return [frame for at, frame in enumerate(frames) if at < MAX_FRAMES or frame["isOwn"]]
 
 
 def patch_django_cursor(utils):
@@ -160,8 +145,12 @@ def patch_django_cursor(utils):
 
 
 def patch_sqlalchemy(default):
+    def execute(run, self, cursor, sql, *args, **kwargs):
+        sqlalchemy_drivers.add(self.driver)
+        return run(self, cursor, located(sql), *args, **kwargs)
+
     for name in ("do_execute", "do_executemany", "do_execute_no_params"):
-        wrap(default.DefaultDialect, name, lambda run, self, cursor, sql, *args, **kwargs: run(self, cursor, located(sql), *args, **kwargs))
+        wrap(default.DefaultDialect, name, execute)
 
 
 # Caches
@@ -238,6 +227,7 @@ PATCHES = {
     "psycopg": patch_psycopg,
     "psycopg2": patch_psycopg2,
     "asyncpg.connect_utils": patch_asyncpg,
+    "asyncpg.connection": patch_asyncpg_connection,
     "django.db.backends.utils": patch_django_cursor,
     "sqlalchemy.engine.default": patch_sqlalchemy,
     "django.core.cache.backends.locmem": watch_cache("LocMemCache", "add", "incr", "get_or_set"),

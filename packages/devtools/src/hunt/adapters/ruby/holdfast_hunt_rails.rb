@@ -132,7 +132,7 @@ module HoldfastHunt
 
     # Rails drops its connections after a fork, and with them the transaction of the test.
     def leave_image(key, request, env)
-      ask('image', { key: key, request: request, ports: [] })
+      ask('image', { key: key, request: request, connections: [] })
       queues = ObjectSpace.each_object(Queue).select { |one| one.num_waiting > 0 }
       return if Process.fork
       begin

@@ -1,0 +1,69 @@
+/** Tells the user where a hunt stands. A terminal gets one bar that is redrawn, and a log gets a line now and then. */
+import { oneLine, plural } from 'holdfast/internal'
+import type { SearchProgress } from '../../hunt/confirm.ts'
+import { wrapped } from '../../hunt/report/terminal.ts'
+import type { Suspect } from '../../hunt/suspects.ts'
+
+const BAR_WIDTH = 20
+const LOG_INTERVAL_S = 5
+const MAX_SUSPECTS = 12
+const CLEAR_LINE = '\r\u001b[K'
+/** A later run may be slower than this one. */
+const MARGIN = 1.25
+
+export class Progress {
+  readonly #write: (text: string) => void
+  readonly #isTerminal: boolean
+  #loggedSeconds = 0
+  #hasBar = false
+
+  constructor(write: (text: string) => void, isTerminal: boolean) {
+    this.#write = write
+    this.#isTerminal = isTerminal
+  }
+
+  readonly say = (text: string): void => {
+    this.clear()
+    this.#write(`holdfast: ${text}\n`)
+  }
+
+  readonly advance = ({ done, left, seconds }: SearchProgress): void => {
+    const filled = Math.floor((BAR_WIDTH * done) / (done + left))
+    const estimate = done === 0 ? '' : `, about ${Math.ceil((seconds / done) * left)} s`
+    const text = `[${'#'.repeat(filled).padEnd(BAR_WIDTH, '.')}] ${left} of ${plural(done + left, 'conflict')} left${estimate}`
+    if (this.#isTerminal) {
+      this.#write(`${CLEAR_LINE}holdfast: ${text}`)
+      this.#hasBar = true
+    } else if (seconds >= this.#loggedSeconds + LOG_INTERVAL_S) {
+      this.#loggedSeconds = seconds
+      this.say(text)
+    }
+  }
+
+  clear(): void {
+    if (this.#hasBar) this.#write(CLEAR_LINE)
+    this.#hasBar = false
+  }
+
+  showSuspects(suspects: readonly Suspect[], width: number): void {
+    if (suspects.length === 0) return
+    const lines = suspects
+      .slice(0, MAX_SUSPECTS)
+      .flatMap(({ routes: [route = '', ...more], text, lines }) => {
+        const others = more.length === 0 ? '' : ` (and ${plural(more.length, 'more route')})`
+        return [
+          ...wrapped(`${oneLine(route)}${others} ${text}`, width, '  '),
+          ...lines.map((one) => `    at ${one}`),
+        ]
+      })
+    const rest = suspects.length > MAX_SUSPECTS ? [`  and ${suspects.length - MAX_SUSPECTS} more`] : []
+    this.say(
+      [`${plural(suspects.length, 'suspect')} in the recording, unconfirmed:`, ...lines, ...rest].join('\n'),
+    )
+  }
+}
+
+/** Returns the time limit that would be enough for `total` conflicts, in whole tens of seconds. */
+export function secondsNeeded({ done, seconds }: SearchProgress, total: number): number {
+  return Math.ceil((MARGIN * seconds * total) / Math.max(1, done) / 10) * 10
+}

@@ -1,0 +1,208 @@
+/**
+ * Lists the conflicts between the recorded statements. Pure. See docs/design/0026-hunt.md.
+ *
+ * SQL text cannot prove that a lock works, because the locked row may not exist. A lock therefore only makes a
+ * conflict less suspicious, and the search decides whether there is a race.
+ *
+ * Most tests create their own rows, so two different calls conflict by their tables and columns, whatever their keys.
+ *
+ * @see Warszawski, Bailis 2017, ACIDRain: Concurrency-Related Attacks on Database-Backed Web Applications
+ */
+import { mayTouchSameRow } from '../sql/accesses.ts'
+import { statementsOf } from '../sql/analyze.ts'
+import { grouped, kindOf, pathOf, varied } from './calls.ts'
+import {
+  type Branch,
+  branchesOf,
+  type Example,
+  endsOf,
+  lastOfSeries,
+  meetingsOf,
+  refusalsOf,
+  withOtherUser,
+} from './examples.ts'
+import { digest, type RecordedCall } from './model.ts'
+import { type Split, splitsOf } from './splits.ts'
+import { onAnyRow, type Use, usesOf } from './uses.ts'
+
+/** How the two calls of an example are related. The same statements can race in one relation, and not in another. */
+export type Relation = 'twice' | 'last of a series' | 'other user' | 'two calls' | 'refusal' | 'crash'
+
+/** What a conflict looks like, the most suspicious first. */
+export const SUSPICIONS = [
+  'refusal',
+  'writes back',
+  'decides',
+  'writes twice',
+  'locked',
+  'only reads',
+] as const
+
+export interface Conflict {
+  readonly id: string
+  readonly relation: Relation
+  readonly suspicion: (typeof SUSPICIONS)[number]
+  /** Every route that takes part in the conflict. */
+  readonly routes: readonly string[]
+  /** The two routes of the first example. */
+  readonly pair: readonly [string, string]
+  /** The calls with which to search it, the most promising first. One that shows the conflict is enough. */
+  readonly examples: readonly Example[]
+  /** The statements that an example must send, and the table in which its calls must use a common row. */
+  readonly split?: Split
+}
+
+/** So many routes with otherwise different SQL share a statement. Fewer may well send it from different code. */
+const MANY_ROUTES = 4
+/** How many callers tell a middleware from a function that each route calls. */
+const CALLERS = 2
+const EXAMPLES_MAX = 8
+
+/** Knows the statements that many routes share, and so which splits are one conflict. */
+export class ConflictNames {
+  readonly #shared: ReadonlySet<string>
+  /** The callers of each statement of each route, if they are known. */
+  readonly #callers = new Map<string, string>()
+  readonly #senders = new Map<string, Set<string>>()
+
+  constructor(calls: readonly RecordedCall[]) {
+    const routes = [...grouped(calls, ({ name }) => name).values()]
+    const different = [...grouped(routes, (all) => String([...new Set(all.map(kindOf))].sort())).values()]
+    const sent = different.flatMap(([all = []]) => [
+      ...new Set(all.flatMap(usesOf).map((use) => use.statement)),
+    ])
+    this.#shared = new Set(
+      [...grouped(sent, (one) => one)].flatMap(([one, all]) => (all.length >= MANY_ROUTES ? one : [])),
+    )
+    for (const call of calls)
+      for (const { statement, step } of usesOf(call)) {
+        this.#senders.set(statement, (this.#senders.get(statement) ?? new Set()).add(call.name))
+        const frames = call.statements[step]?.frames?.filter(({ isOwn }) => isOwn).slice(0, CALLERS) ?? []
+        if (frames.length > 0) this.#callers.set(call.name + statement, digest(frames))
+      }
+  }
+
+  isShared({ statement }: Use): boolean {
+    return this.#shared.has(statement)
+  }
+
+  /** Returns the routes that send all of these statements of `route`, from the same place. */
+  routesSharing(route: string, uses: readonly Use[]): string[] {
+    const last = uses.at(-1)?.statement
+    if (last === undefined || !uses.every((use) => this.isShared(use))) return []
+    return [...(this.#senders.get(last) ?? [])].filter(
+      (other) =>
+        uses.every(({ statement }) => this.#senders.get(statement)?.has(other)) &&
+        this.#callers.get(other + last) === this.#callers.get(route + last),
+    )
+  }
+
+  /** @param routes the interrupted route and its rival */
+  idOf(relation: Relation, [own, other]: readonly string[], { first, next, rival }: Split): string {
+    const code = this.isShared(first) && this.isShared(next) ? this.#callers.get(own + next.statement) : own
+    const rivalCode = this.isShared(rival) ? undefined : other
+    return [relation, code, first.statement, next.statement, rivalCode, rival.statement].join(' ')
+  }
+}
+
+interface Sighting extends Omit<Conflict, 'examples' | 'routes'> {
+  readonly examples: () => readonly Example[]
+}
+
+/** Returns each conflict once, the most suspicious first. */
+export function conflictsOf(calls: readonly RecordedCall[], names: ConflictNames): Conflict[] {
+  const branches = branchesOf(calls)
+  const anyRow = new Map(branches.map(([call]) => [call, onAnyRow(usesOf(call))]))
+  const sighted = (relation: Relation, [a, b]: Example, examples: () => readonly Example[]): Sighting[] => {
+    if (isSerializable(a) && isSerializable(b)) return []
+    const usesIn = (call: RecordedCall) => (relation === 'two calls' && anyRow.get(call)) || usesOf(call)
+    const [own, pair] = [usesIn(a), [a.name, b.name] as const]
+    return splitsOf(own, usesIn(b)).map((split) => {
+      const id = names.idOf(relation, pair, split)
+      return { id, relation, suspicion: suspicionOf(split, own), pair, examples, split }
+    })
+  }
+  const alone = branches.flatMap((branch) => {
+    const relations: [Relation, Example[]][] = [
+      ['twice', endsOf(branch).map((call) => [call, call])],
+      ['last of a series', lastOfSeries(branch)],
+      ['other user', withOtherUser(branch, calls)],
+    ]
+    return relations.flatMap(([relation, all]) => (all[0] ? sighted(relation, all[0], () => all) : []))
+  })
+  const together = branches.flatMap((one: Branch, at) =>
+    branches.slice(at).flatMap((other) => {
+      let known: Example[] | undefined
+      const examples = () => (known ??= meetingsOf(one, other, calls))
+      const mirrored = one === other ? [] : sighted('two calls', [other[0], one[0]], examples)
+      return [...sighted('two calls', [one[0], other[0]], examples), ...mirrored]
+    }),
+  )
+  const all = [...grouped([...refusalSightings(calls), ...alone, ...together], ({ id }) => id).values()]
+  // Each example costs its serial runs. So prefer one that is needed anyway, and then one with many conflicts.
+  const worth = new Map<Sighting['examples'], number>()
+  for (const examples of all.flatMap((same) => [...new Set(same.map((one) => one.examples))]))
+    worth.set(examples, (worth.get(examples) ?? 0) + 1)
+  return all
+    .sort((a, b) => a.length - b.length)
+    .flatMap((same) => {
+      const conflict = merged(
+        same.sort((a, b) => (worth.get(b.examples) ?? 0) - (worth.get(a.examples) ?? 0)),
+      )
+      const chosen = same.find((one) => one.examples().includes(conflict?.examples[0] as Example))
+      if (chosen !== undefined) worth.set(chosen.examples, (worth.get(chosen.examples) ?? 0) + all.length)
+      return conflict ?? []
+    })
+    .sort(bySuspicion)
+}
+
+export function bySuspicion(a: Pick<Conflict, 'suspicion'>, b: Pick<Conflict, 'suspicion'>): number {
+  return SUSPICIONS.indexOf(a.suspicion) - SUSPICIONS.indexOf(b.suspicion)
+}
+
+/** A refused call has not shown its writes, so only a search can tell where to interrupt it. */
+function refusalSightings(calls: readonly RecordedCall[]): Sighting[] {
+  return refusalsOf(calls).map((example) => ({
+    id: digest(['refusal', ...example.map(({ name }) => name), pathOf(example[1])]),
+    relation: 'refusal',
+    suspicion: 'refusal',
+    pair: [example[0].name, example[1].name],
+    examples: () => [example],
+  }))
+}
+
+function merged(all: readonly Sighting[]): Conflict | undefined {
+  const doubts = (example: Example): number =>
+    example.reduce((sum, { obstacles, status }) => sum + 2 * obstacles.size + Number(status >= 400), 0)
+  const [best] = all.toSorted(bySuspicion) as [Sighting]
+  const lists: (readonly Example[])[] = []
+  for (const { examples } of varied(all, ({ pair }) => String(pair), all.length)) {
+    if (lists.filter(([one]) => one && doubts(one) === 0).length === EXAMPLES_MAX) break
+    if (!lists.includes(examples())) lists.push(examples())
+  }
+  const ranked = lists.flatMap((list) => list.map((example, rank) => ({ example, rank })))
+  const examples = ranked
+    .sort((a, b) => doubts(a.example) - doubts(b.example) || a.rank - b.rank)
+    .slice(0, EXAMPLES_MAX)
+    .map(({ example }) => example)
+  // Two routes without an example are a gap. One route may simply have no second call.
+  if (examples.length === 0 && best.pair[0] === best.pair[1]) return undefined
+  const { pair } = all.find((one) => examples[0] && one.examples().includes(examples[0])) ?? best
+  return { ...best, pair, routes: [...new Set(all.flatMap((one) => one.pair))], examples }
+}
+
+function suspicionOf({ first, next }: Split, own: readonly Use[]): Conflict['suspicion'] {
+  const writes = own.filter((use) => use.writes && use.step >= next.step)
+  if (writes.length === 0) return 'only reads'
+  const isLocked = own.some((use) => use.locks && use.unit === next.unit && use.at <= first.at)
+  if (isLocked) return 'locked'
+  if (first.writes) return 'writes twice'
+  return writes.some((use) => mayTouchSameRow(first, use)) ? 'writes back' : 'decides'
+}
+
+function isSerializable(call: RecordedCall): boolean {
+  return (
+    usesOf(call).every(({ unit }) => unit === 't1') &&
+    call.statements.flatMap(statementsOf).some(({ isolation }) => isolation === 'serializable')
+  )
+}

@@ -1,0 +1,162 @@
+/**
+ * Runs each split of two calls once, and keeps those that do not end like a serial order. Only these reach the
+ * explorer, which learns what varies by chance and confirms. A needless suspect costs runs, but cannot report a race.
+ */
+import { isDeepStrictEqual } from 'node:util'
+import { statusClassOf } from '../../race/oracle/harm.ts'
+import { learnNoise } from '../../race/oracle/learn-noise.ts'
+import { Noise, type Snapshot } from '../../race/oracle/noise.ts'
+import type { StepStatement } from '../../race/scheduler/task.ts'
+import { shapesOf } from '../calls.ts'
+import type { DatabaseState } from '../database-state.ts'
+import type { Search } from '../model.ts'
+import { type Split, splitsOf } from '../splits.ts'
+import { usesOf } from '../uses.ts'
+import type { PairRun, RunPair } from './rehearse.ts'
+
+/** The task that takes each of the first steps. The last of them then runs to its end. */
+export type Schedule = readonly number[]
+
+export interface Screened {
+  /** The ids of the conflicts that the calls have. */
+  readonly conflicts: readonly string[]
+  /** The schedules whose rows or statuses need a closer look. */
+  readonly suspects: readonly Schedule[]
+  /** The schedules in which only a body has differed. */
+  readonly notes: readonly Schedule[]
+}
+
+/** The statements of A and of B. */
+type Sent = readonly [readonly StepStatement[], readonly StepStatement[]]
+type Task = 0 | 1
+
+/** Matches an id, a token or a hash, but not a number or a date. */
+const GENERATED = /^(?!\d{4}-\d\d-\d\d)(?![\d.-]+$)\S{12,}$/
+/** Limits the schedules with two interruptions that follow from one split. */
+const DOUBLE_SPLITS_MAX = 6
+
+/** @param reversed is undefined if A and B are the same request, whose two orders mirror each other */
+export async function screen(
+  run: RunPair,
+  [forward, reversed]: readonly [PairRun, PairRun | undefined],
+  state: DatabaseState,
+  { conflictOf = shapeOfSplit, searched }: Pick<Search, 'conflictOf' | 'searched'>,
+): Promise<Screened> {
+  const mirrored: Sent = [forward.sent[1], forward.sent[0]]
+  const orders = [forward.sent, reversed?.sent ?? mirrored] as const
+  const ends = [forward.snapshot, reversed?.snapshot ?? mirror(forward.snapshot)]
+  const known = JSON.stringify([state.tables, ends])
+  const [suspects, notes, conflicts] = [[] as Schedule[], [] as Schedule[], new Set<string>()]
+  const judge = async (schedule: Schedule): Promise<PairRun | undefined> => {
+    const ran = await run({ kind: 'guess', choices: schedule })
+    const endsLike = (view: (one: Snapshot) => Snapshot) =>
+      ends.some((end) => endsAlike(view(end), view(ran.snapshot), known))
+    // If a token has expired since the rehearsal, all later runs end alike.
+    const isDeclined = succeeds(forward.snapshot) && !succeeds(ran.snapshot)
+    if (ran.isFaulty || isDeclined || !endsLike(withoutBodies)) return void suspects.push(schedule)
+    if (!endsLike((one) => one)) notes.push(schedule)
+    return ran
+  }
+  for (const task of reversed === undefined ? ([0] as const) : ([0, 1] as const)) {
+    const points = new Set<number>()
+    for (const split of splitsIn(orders, task, state)) {
+      const id = conflictOf(task, split)
+      if (!conflicts.has(id) && !searched?.has(id)) points.add(split.steps)
+      conflicts.add(id)
+    }
+    for (const steps of points) {
+      const ran = await judge(scheduleOf(task, [steps]))
+      for (const double of ran ? doubleSplitsOf(ran.sent, orders, task, steps, state) : [])
+        await judge(double)
+    }
+  }
+  return { conflicts: [...conflicts], suspects, notes }
+}
+
+/** Returns the schedules of all splits, from the statements of the serial orders AB and BA. */
+export function splitSchedulesOf(
+  orders: readonly [Sent, Sent],
+  tasks: readonly Task[],
+  state: DatabaseState,
+): Schedule[] {
+  return tasks.flatMap((task) => {
+    const distinct = new Map(splitsIn(orders, task, state).map((one) => [shapeOfSplit(task, one), one.steps]))
+    return [...new Set(distinct.values())].map((steps) => scheduleOf(task, [steps]))
+  })
+}
+
+/** The rival may take its path of either order. */
+function splitsIn(orders: readonly [Sent, Sent], task: Task, state: DatabaseState): Split[] {
+  const [own, rival] = [orders[task][task], rivalOf(task)]
+  const theirs = orders.flatMap((sent) => usesOf({ statements: sent[rival], state }))
+  return splitsOf(usesOf({ statements: own, state }), theirs).filter(({ steps }) => steps < own.length)
+}
+
+/**
+ * A split can send a call down a path that no serial order takes, such as the fallback after a failed insert. That
+ * path has splits of its own. To reach them, the first part of the rival opens the path, and the rest interrupts it.
+ */
+function doubleSplitsOf(
+  sent: Sent,
+  orders: readonly Sent[],
+  task: Task,
+  steps: number,
+  state: DatabaseState,
+): Schedule[] {
+  const pathOf = (statements: readonly StepStatement[]) =>
+    String(statements.flatMap((one) => shapesOf({ statements: [one] })))
+  if (orders.some((serial) => pathOf(serial[task]) === pathOf(sent[task]))) return []
+  const own = usesOf({ statements: sent[task], state })
+  const theirs = usesOf({ statements: sent[rivalOf(task)], state })
+  const isBeforeWrite = (uses: typeof own, at: number) => uses.some((use) => use.writes && use.step >= at)
+  const pointsOf = (splits: Split[]) => [...new Set(splits.map((split) => split.steps))]
+  const laters = pointsOf(splitsOf(own, theirs).filter(({ first }) => first.step >= steps))
+  return pointsOf(splitsOf(theirs, own))
+    .filter((part) => isBeforeWrite(theirs, part) && theirs.some((use) => use.writes && use.step < part))
+    .flatMap((part) =>
+      laters.flatMap((later) =>
+        isBeforeWrite(own, later) ? [scheduleOf(task, [steps, part, later - steps])] : [],
+      ),
+    )
+    .slice(0, DOUBLE_SPLITS_MAX)
+}
+
+/** The tasks take turns, for so many steps each. */
+function scheduleOf(task: Task, turns: readonly number[]): Schedule {
+  return [...turns, 1].flatMap((length, turn) => Array.from({ length }, () => (task + turn) % 2))
+}
+
+function shapeOfSplit(task: Task, { first, next }: Split): string {
+  return `${task} ${first.statement} ${next.statement}`
+}
+
+function rivalOf(task: Task): Task {
+  return task === 0 ? 1 : 0
+}
+
+/** True if the runs differ only in times, and in generated values that no other run has seen. */
+function endsAlike(serial: Snapshot, split: Snapshot, known: string): boolean {
+  if (!isDeepStrictEqual(serial.errors, split.errors)) return false
+  const { unexplained, differences } = learnNoise(new Noise(), serial, split, ['A', 'B'])
+  return (
+    unexplained === undefined &&
+    differences.every(
+      ({ kind, one, other }) =>
+        kind === 'time' || (one.length === other.length && GENERATED.test(other) && !known.includes(other)),
+    )
+  )
+}
+
+function succeeds({ returned }: Snapshot): boolean {
+  return returned.some(
+    (one) => one !== undefined && !['refusal', 'failure'].includes(statusClassOf(one.value)),
+  )
+}
+
+function withoutBodies(snapshot: Snapshot): Snapshot {
+  return { ...snapshot, returned: snapshot.returned.map((one) => one && { value: statusClassOf(one.value) }) }
+}
+
+function mirror(snapshot: Snapshot): Snapshot {
+  return { ...snapshot, returned: snapshot.returned.toReversed(), errors: snapshot.errors.toReversed() }
+}
