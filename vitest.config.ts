@@ -79,7 +79,7 @@ const ONLY_IN_FULL_RUN = [
   '**/replication/replica/{convergence,many-records}.fault.test.ts',
   '**/workflows/saga/model/model.e2e.test.ts',
   // The long searches of the tools. The tests of their verdicts stay.
-  '**/cli/hunt/{command,first-run,proxy,spellings}.e2e.test.ts',
+  '**/cli/hunt/{command,first-run,proxy,schedules,spellings}.e2e.test.ts',
   '**/race/{own-code,variants,withdraw,isolation,remedy/remedies,search/replay}.e2e.test.ts',
   '**/cli/{hunt/half-done,race/exit-codes,race/temporary-database}.e2e.test.ts',
   '**/race/sandbox/{async-work,http}.e2e.test.ts',

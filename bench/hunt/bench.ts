@@ -10,13 +10,14 @@ import { withDatabase } from '../lib/server.ts'
 
 const BUDGET_SECONDS = 60
 const APPLICATIONS = [
-  { name: 'shop', script: '../../examples/shop/shop.test.mjs', planted: 3, secondsMax: 10 },
-  { name: 'generated', script: './generated.mjs', planted: 10, secondsMax: BUDGET_SECONDS },
+  { name: 'shop', script: '../../examples/shop/shop.test.mjs', planted: 3, secondsMax: 10, runsMax: 300 },
+  { name: 'generated', script: './generated.mjs', planted: 10, secondsMax: BUDGET_SECONDS, runsMax: 300 },
+  { name: 'middleware', script: './middleware.mjs', planted: 5, secondsMax: BUDGET_SECONDS, runsMax: 2_000 },
 ]
 
 /**
  * Measures a complete run of `holdfast hunt`, including recording requests and trying remedies. Reports the
- * duration, the percentage of known race conditions that it finds, and the number of false alarms.
+ * duration, the runs of two requests, the percentage of known race conditions that it finds, and the number of false alarms.
  */
 export const bench: Bench = {
   async run({ serverUrl, rounds, only, progress }) {
@@ -26,11 +27,16 @@ export const bench: Bench = {
       for (const { name: system, script, planted } of chosen) {
         await withDatabase(serverUrl, async (url) => {
           const beganMs = performance.now()
-          const races = await hunt(script, url)
+          const { races, runs } = await hunt(script, url)
           const seconds = (performance.now() - beganMs) / 1_000
-          const wrong = races.filter(({ pair }) => /GET|safe/.test(pair.join())).length
+          // Any route can show the race of the middleware.
+          const wrong = races.filter(
+            ({ id, pair }) => /GET|safe|hide/.test(pair.join()) && !id.startsWith('countvisit'),
+          ).length
           samples.push(
             { metric: 'duration', system, unit: 's', value: seconds },
+            { metric: 'runs of the search', system, unit: 'runs', value: runs.firstPass + runs.deeper },
+            { metric: 'runs for remedies', system, unit: 'runs', value: runs.remedies },
             { metric: 'found', system, unit: '%', value: (100 * (races.length - wrong)) / planted },
             { metric: 'false alarms', system, unit: 'races', value: wrong },
           )
@@ -45,8 +51,9 @@ export const bench: Bench = {
     return {
       bench: 'hunt',
       rows: toRows(samples),
-      targets: chosen.flatMap(({ name, secondsMax }) => [
+      targets: chosen.flatMap(({ name, secondsMax, runsMax }) => [
         atMost(`hunt.${name}.seconds`, of('duration', name), secondsMax),
+        atMost(`hunt.${name}.runs`, of('runs of the search', name), runsMax),
         atLeast(`hunt.${name}.foundPercent`, of('found', name), 100),
         atMost(`hunt.${name}.falseAlarms`, of('false alarms', name), 0),
       ]),
@@ -54,10 +61,15 @@ export const bench: Bench = {
   },
 }
 
-async function hunt(script: string, url: string): Promise<{ readonly pair: readonly string[] }[]> {
+interface Hunted {
+  readonly races: readonly { readonly id: string; readonly pair: readonly string[] }[]
+  readonly runs: Readonly<Record<'firstPass' | 'deeper' | 'remedies', number>>
+}
+
+async function hunt(script: string, url: string): Promise<Hunted> {
   const pathOf = (file: string): string => fileURLToPath(new URL(file, import.meta.url))
   const cwd = mkdtempSync(join(tmpdir(), 'holdfast-bench-'))
-  const options = ['--json', '--seconds', String(BUDGET_SECONDS), '--store', url]
+  const options = ['--json', '--store', url]
   try {
     const child = spawn(
       process.execPath,
@@ -72,9 +84,9 @@ async function hunt(script: string, url: string): Promise<{ readonly pair: reado
       { cwd },
     )
     const [out, err] = await Promise.all([text(child.stdout), text(child.stderr)])
-    const { races } = JSON.parse(out || '{}')
+    const { races, runs } = JSON.parse(out || '{}')
     if (races === undefined) throw new Error(err)
-    return races
+    return { races, runs }
   } finally {
     rmSync(cwd, { recursive: true, force: true })
   }

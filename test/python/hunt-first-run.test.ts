@@ -5,21 +5,18 @@ import { python } from './python.ts'
 
 const PYTEST = [...QUICK, '--fresh', '--', python, '-m', 'pytest']
 
-it.each(['create_savepoint', 'bound session', 'psycopg'])('sees through the fixture %s', async (FIXTURE) => {
-  const { run } = await shop()
-  const broken = await run([...PYTEST, 'rollback_fixtures.py'], { FIXTURE })
-  expect(broken.out, broken.all).toContain('balance is 70 instead of 40')
-  expect(broken.out).toContain('with_for_update()')
-  expect(broken.out).not.toContain('lockRows')
-  const repaired = await run([...PYTEST, 'rollback_fixtures.py'], { FIXTURE, FIXED: '1' })
-  expect(repaired.code, repaired.all).toBe(0)
-})
-
-it('has no verdict if a fixture turns commits off', async () => {
-  const { code, all } = await (await shop()).run([...PYTEST, 'rollback_fixtures.py'], { FIXTURE: 'flush' })
-  expect(code, all).toBe(2)
-  expect(all).toContain('did not commit its write to account')
-})
+it.each(['create_savepoint', 'bound session', 'flush', 'psycopg', 'plain', 'autocommit'])(
+  'sees through the fixture %s',
+  async (FIXTURE) => {
+    const { run } = await shop()
+    const broken = await run([...PYTEST, 'rollback_fixtures.py'], { FIXTURE })
+    expect(broken.out, broken.all).toContain('balance is 70 instead of 40')
+    expect(broken.out).toContain('with_for_update()')
+    expect(broken.out).not.toContain('lockRows')
+    const repaired = await run([...PYTEST, 'rollback_fixtures.py'], { FIXTURE, FIXED: '1' })
+    expect(repaired.code, repaired.all).toBe(0)
+  },
+)
 
 it('repeats only the needed test under pytest-xdist', async () => {
   const { code, all } = await (await shop()).run([...PYTEST, '-n2', 'rollback_fixtures.py'], {

@@ -76,7 +76,7 @@ it('runs the tests again for each batch of images, and tries remedies on forks',
   )
   const pytest = ['python', '-m', 'pytest', 'flask_forks.py', '-k', 'not thread']
   const { out, err, all } = await run(['hunt', '--json', '--', ...pytest], env)
-  // Three runs for the brief searches. The last also serves a full search, and the others need two more.
+  // Three runs for the first pass. The last also serves its remedies, and the other remedies need two more.
   expect(err.match(/to fork at 1 call/g), all).toHaveLength(5)
   const remedy = expect.stringContaining('FOR UPDATE in the transaction that writes')
   expect(JSON.parse(out).races, all).toMatchObject([{ remedy }, { remedy }, { remedy }])

@@ -18,6 +18,7 @@ import {
   endsOf,
   lastOfSeries,
   meetingsOf,
+  neighboursOf,
   refusalsOf,
   withOtherUser,
 } from './examples.ts'
@@ -113,9 +114,13 @@ interface Sighting extends Omit<Conflict, 'examples' | 'routes'> {
 export function conflictsOf(calls: readonly RecordedCall[], names: ConflictNames): Conflict[] {
   const branches = branchesOf(calls)
   const anyRow = new Map(branches.map(([call]) => [call, onAnyRow(usesOf(call))]))
-  const sighted = (relation: Relation, [a, b]: Example, examples: () => readonly Example[]): Sighting[] => {
+  const sighted = (
+    relation: Relation,
+    [a, b]: Example,
+    examples: () => readonly Example[],
+    usesIn: (call: RecordedCall) => readonly Use[] = usesOf,
+  ): Sighting[] => {
     if (isSerializable(a) && isSerializable(b)) return []
-    const usesIn = (call: RecordedCall) => (relation === 'two calls' && anyRow.get(call)) || usesOf(call)
     const [own, pair] = [usesIn(a), [a.name, b.name] as const]
     return splitsOf(own, usesIn(b)).map((split) => {
       const id = names.idOf(relation, pair, split)
@@ -134,8 +139,13 @@ export function conflictsOf(calls: readonly RecordedCall[], names: ConflictNames
     branches.slice(at).flatMap((other) => {
       let known: Example[] | undefined
       const examples = () => (known ??= meetingsOf(one, other, calls))
-      const mirrored = one === other ? [] : sighted('two calls', [other[0], one[0]], examples)
-      return [...sighted('two calls', [one[0], other[0]], examples), ...mirrored]
+      const both = ([a, b]: Example, usesIn?: (call: RecordedCall) => readonly Use[]) => [
+        ...sighted('two calls', [a, b], examples, usesIn),
+        ...sighted('two calls', [b, a], examples, usesIn),
+      ]
+      // Only the keys show that one call has made the row of the other.
+      const near = neighboursOf(one, other)
+      return [...both([one[0], other[0]], (call) => anyRow.get(call) ?? []), ...(near ? both(near) : [])]
     }),
   )
   const all = [...grouped([...refusalSightings(calls), ...alone, ...together], ({ id }) => id).values()]

@@ -12,8 +12,8 @@ export type Example = readonly [RecordedCall, RecordedCall]
 /** The calls of one route that have the same SQL and status. Those that cannot be repeated come last. */
 export type Branch = readonly [RecordedCall, ...RecordedCall[]]
 
-/** Limits the neighbours of a call, and the calls of another test, that are checked for a common row. */
-const NEAREST = 20
+/** Of the pairs of calls of two branches, so many of the nearest are checked for a common row. */
+const NEAREST = 50
 
 export function branchesOf(calls: readonly RecordedCall[]): Branch[] {
   // A call with a 4xx status matters only if it writes, for example to count failed logins.
@@ -55,25 +55,21 @@ export function withOtherUser([call]: Branch, calls: readonly RecordedCall[]): E
   return [[call, { ...call, request: withCredentialsOf(call.request, other.request) }]]
 }
 
+/** Returns the nearest two calls of one test that use a common row. */
+export function neighboursOf(ones: Branch, others: Branch): Example | undefined {
+  return pairsInOneTest(ones, others).find(sharesRow)
+}
+
 /**
  * Returns the ways in which different calls of two branches may meet, the most promising first: as one test has sent
  * them, with one request moved into the test of the other, and as two tests have sent them.
  */
 export function meetingsOf(ones: Branch, others: Branch, calls: readonly RecordedCall[]): Example[] {
-  const byScript = grouped(others, ({ script }) => script)
-  const pairsOf = (
-    some: readonly RecordedCall[],
-    rivalsOf: (call: RecordedCall) => readonly RecordedCall[],
-  ) =>
-    some
-      .flatMap((a) => nearest(a, rivalsOf(a)).map((b): Example => (a.id < b.id ? [a, b] : [b, a])))
-      .filter(([a, b]) => a !== b && !isSameRequest(a, b))
-      .sort((x, y) => distance(x) - distance(y))
-  const inOneTest = pairsOf(ones, ({ script }) => byScript.get(script) ?? [])
   const isFixed = !isMovable(ones[0]) || !isMovable(others[0])
   // Jobs and operations cannot be moved, and their keys may not show that they meet.
-  const near = inOneTest.find(sharesRow) ?? (isFixed && ones !== others ? inOneTest[0] : undefined)
-  const far = pairsOf(endsOf(ones), () => others).find(
+  const near =
+    neighboursOf(ones, others) ?? (isFixed && ones !== others ? pairsInOneTest(ones, others)[0] : undefined)
+  const far = nearestPairs(endsOf(ones), () => others).find(
     ([a, b]) => a.script !== b.script && (a.operation ?? b.operation) === undefined && sharesRow([a, b]),
   )
   const moves = isFixed
@@ -83,9 +79,20 @@ export function meetingsOf(ones: Branch, others: Branch, calls: readonly Recorde
   return [...inBothOrders(near), ...first, ...inBothOrders(far), ...second]
 }
 
-function nearest({ id }: RecordedCall, calls: readonly RecordedCall[]): readonly RecordedCall[] {
-  const at = calls.findLastIndex((one) => one.id < id) + 1
-  return calls.slice(Math.max(0, at - NEAREST), at + NEAREST)
+function pairsInOneTest(ones: Branch, others: Branch): Example[] {
+  const byScript = grouped(others, ({ script }) => script)
+  return nearestPairs(ones, ({ script }) => byScript.get(script) ?? [])
+}
+
+function nearestPairs(
+  some: readonly RecordedCall[],
+  rivalsOf: (call: RecordedCall) => readonly RecordedCall[],
+): Example[] {
+  return some
+    .flatMap((a) => rivalsOf(a).flatMap((b): Example[] => (a === b ? [] : [a.id < b.id ? [a, b] : [b, a]])))
+    .sort((x, y) => distance(x) - distance(y))
+    .slice(0, NEAREST)
+    .filter(([a, b]) => !isSameRequest(a, b))
 }
 
 /** The recording of a forked test has no bodies. */

@@ -14,6 +14,7 @@ it.each(['clean', 'apart', 'clean apart', 'clean unknown', 'untried'])(
           kind,
           reason: '',
           pair: ['a', 'b'],
+          routes: ['a', 'b'],
           findings: [],
           isRemembered: false,
         }) as unknown as ReportedResult,
@@ -23,17 +24,27 @@ it.each(['clean', 'apart', 'clean apart', 'clean unknown', 'untried'])(
   },
 )
 
-it('lists the combinations that the time limit has left, and does not pass', () => {
-  const untried = { kind: 'untried', reason: '', findings: [] } as const
-  const variants = [{ kind: 'clean', runs: 10, findings: [] } as const, untried]
-  const results: ReportedResult[] = [{ ...untried, variants, pair: ['a', 'b'], isRemembered: false }]
-  const report = { requests: 3, results, problems: [], accepted: new Map(), acceptedFile: '' }
+it('lists the conflicts that the time limit has left, says which limit would do, and does not pass', () => {
+  const conflict = { findings: [], pair: ['a', 'b'], routes: ['a', 'b'], isRemembered: false } as const
+  const results: ReportedResult[] = [
+    { ...conflict, kind: 'clean' },
+    { ...conflict, kind: 'untried', reason: '' },
+  ]
+  const report = {
+    requests: 3,
+    results,
+    secondsNeeded: 420,
+    problems: [],
+    accepted: new Map(),
+    acceptedFile: '',
+  }
+  expect(summaryLines(report, 80).join()).toContain('--seconds 420 would finish')
   for (const text of [
     summaryLines(report, 80).join(),
     huntHtml(report),
     junitOf(report),
     sarifOf(report, ''),
   ])
-    expect(text).toContain('a × b: 1 of 2 combinations')
+    expect(text).toContain('a × b: 1 of 2 conflicts')
   expect(isComplete(report)).toBe(false)
 })

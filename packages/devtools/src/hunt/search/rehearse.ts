@@ -150,7 +150,7 @@ function uncommitted({ name, kept = [] }: Action, log: WriteLog | undefined): st
   return tables.length === 0
     ? []
     : [
-        `${name} did not commit its write to ${tables.join(', ')}: let the application commit in its test, or use --serve`,
+        `${name} did not commit its write to ${tables.join(', ')}: if its test has replaced the code that commits, use --serve`,
       ]
 }
 

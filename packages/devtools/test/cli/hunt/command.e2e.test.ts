@@ -13,7 +13,7 @@ const clonesOf = (pid?: number) =>
 
 it('finds the races of the example shop, remembers them, and finds none after the repair', async () => {
   const { run, rows, folder } = await project('examples/shop')
-  const line = 'hunt --json --no-remedies --schedules 12 --junit hunt.xml -- node --test'
+  const line = 'hunt --json --no-remedies --junit hunt.xml -- node --test'
   const first = await run(line)
   expect(first.code, first.all).toBe(1)
   const [buy, redeem] = ['POST /products/:sku/buy', 'POST /coupons/:code/redeem']
@@ -26,7 +26,9 @@ it('finds the races of the example shop, remembers them, and finds none after th
     })
   expect(JSON.parse(first.out)).toEqual({
     requests: 6,
-    pairs: 4,
+    conflicts: expect.any(Number),
+    runs: expect.objectContaining({ remedies: 0 }),
+    suspects: expect.any(Array),
     notSearched: [],
     gaps: [],
     calls: expect.arrayContaining([{ name: buy, recorded: 1, searched: 1, leftOut: {} }]),
@@ -39,7 +41,7 @@ it('finds the races of the example shop, remembers them, and finds none after th
       race([redeem, redeem], 'redemption: 1 row too many'),
       race(['POST /customers', 'POST /customers'], 'customer: 1 row too many'),
       race([buy, buy], 'stock is 4 instead of 3'),
-      expect.objectContaining({ pair: [buy, buy], otherPairs: [`${buy} × POST /products/:sku/restock`] }),
+      expect.objectContaining({ pair: [buy, buy], otherRoutes: ['POST /products/:sku/restock'] }),
     ]),
   })
   // TypeORM has lost the stack by the time that it sends a statement.
@@ -56,12 +58,13 @@ it('finds the races of the example shop, remembers them, and finds none after th
   ])
 
   const second = await run(line)
-  expect(second.out, second.all).toBe(first.out)
+  const runs = { firstPass: 0, deeper: 0, remedies: 0 }
+  expect(JSON.parse(second.out), second.all).toEqual({ ...JSON.parse(first.out), runs })
   expect(second.err).not.toContain('starting two copies')
 
   const repaired = await run(line, { SHOP: 'repaired' })
   expect(repaired.code, repaired.all).toBe(0)
-  expect(repaired.err).toContain('4 searched without a finding')
+  expect(repaired.err).toContain('4 routes searched without a finding')
 })
 
 it('records clicks until Ctrl-C, logs in again, and writes a race file that fails until the fix', async () => {
@@ -190,7 +193,7 @@ it('keeps the writes of other clients, and removes what kill -9 has left', async
   child.kill('SIGKILL')
   await ended
   await expect.poll(() => rows(sessions)).toEqual([])
-  await run('hunt --no-remedies --schedules 10 -- node inject.cjs')
+  await run('hunt --no-remedies -- node inject.cjs')
   expect(await rows(clonesOf(child.pid))).toEqual([])
   expect(await rows('select * from account')).toEqual([{ balance: 5 }])
 })

@@ -25,11 +25,11 @@ async function suite(code: string) {
     ${code}
     await pool.end()`,
   )
-  const options = `--no-remedies --schedules 10 --store ${user.url}`
+  const options = `--no-remedies --store ${user.url}`
   return {
     ...user,
     hunt: (env = {}) => user.run(`hunt ${options} --junit hunt.xml -- node app.mjs`, env),
-    repeat: () => user.run(`race races ${options}`),
+    repeat: () => user.run(`race races --schedules 10 ${options}`),
   }
 }
 

@@ -20,7 +20,7 @@ async function hunted(routes: Record<string, string>, { schema = SCHEMA, tests =
   const { hunt, folder } = await application(schema, { routes, client })
   mkdirSync(folder.file('races'))
   writeFileSync(folder.file('races/accepted.json'), JSON.stringify(accepted))
-  const { out } = await hunt('--json --no-remedies --schedules 10')
+  const { out } = await hunt('--json --no-remedies')
   return JSON.parse(out) as Record<'races' | 'accepted', HuntFinding[]>
 }
 

@@ -15,7 +15,7 @@ export async function shop(): Promise<Shop> {
   return user
 }
 
-export const QUICK = ['hunt', '--json', '--no-remedies', '--schedules', '10']
+export const QUICK = ['hunt', '--json', '--no-remedies']
 
 /** Hunts before and after the repair, and returns the races. */
 export async function expectFourRaces(

@@ -76,7 +76,7 @@ it('finds, names and repairs each spelling', async () => {
       await send(route)
     }`,
   })
-  const { out, all } = await hunt('--json --schedules 12')
+  const { out, all } = await hunt('--json')
   const races: HuntFinding[] = JSON.parse(out).races
   expect(Object.fromEntries(races.map(({ pair, ...race }) => [pair[0].split('/')[1], race])), all).toEqual(
     Object.fromEntries(

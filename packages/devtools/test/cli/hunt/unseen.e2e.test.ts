@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net'
 import { expect, it, onTestFinished } from 'vitest'
 import { application, BANK } from './project.ts'
 
-const QUICK = '--no-remedies --schedules 10'
+const QUICK = '--no-remedies'
 const WITHDRAW = `const [{ balance }] = await q('select balance from account')
   await q('update account set balance = $1', [balance - 30])`
 
@@ -82,7 +82,7 @@ it('names the writes outside any call, and does not pass without a search', asyn
   })
   expect(await hunt()).toMatchObject({
     code: 2,
-    out: expect.stringContaining('outside any known call, to account'),
+    out: expect.stringContaining('such as a fixture or a job, wrote to account'),
   })
 })
 

@@ -36,7 +36,7 @@ it('passes if only bodies and random tokens differ', async () => {
         for (const route of Object.keys(routes)) await send(route)`,
     },
   )
-  const { code, out, all } = await hunt('--json --schedules 16')
+  const { code, out, all } = await hunt('--json')
   expect(code, all).toBe(0)
   expect(lines(JSON.parse(out).notes)).toEqual([
     expect.stringMatching(/ \/tasks: result of [AB]: body\.(total|page\.length) is \d instead of \d$/),
@@ -69,7 +69,7 @@ it('sorts races by harm, searches each branch of a route, and passes once they a
         for (const body of [{ name: 'ada', email: 'a@b' }, { device: 'phone' }, { badge: 'gold' }]) await send('POST /signup', body)`,
     },
   )
-  const options = '--json --no-remedies --schedules 12'
+  const options = '--json --no-remedies'
   const first = await hunt(options)
   expect(first.code, first.all).toBe(1)
   const races: HuntFinding[] = JSON.parse(first.out).races
@@ -179,10 +179,10 @@ it('counts a race once in every format if several routes share its function', as
       }`,
     },
   )
-  const { code, out } = await hunt('--no-remedies --schedules 10 --html h.html --sarif h.sarif --junit h.xml')
+  const { code, out } = await hunt('--no-remedies --html h.html --sarif h.sarif --junit h.xml')
   expect(code).toBe(1)
   expect(out.match(/^RACE /gm)).toHaveLength(1)
-  expect(out).toContain('the same race shows in 2 more pairs')
+  expect(out).toMatch(/^RACE {2}POST \/a .*the same cause is in 1 more route:\n {4}POST \/b\n/ms)
   expect(out).toContain('1 race confirmed')
   expect(readdirSync(folder.file('races'))).toEqual([expect.stringMatching(/^ensuresettings-/)])
   for (const [file, mark] of [

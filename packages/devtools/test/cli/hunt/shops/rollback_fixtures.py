@@ -21,6 +21,14 @@ def withdraw():
                 (balance,) = app.db.execute("select balance from account" + " for update" * FIXED).fetchone()
             app.db.execute("update account set balance = %s", [balance - 30])
         return {}
+    if FIXTURE == "plain":  # In production, the code that lends the connection commits.
+        (balance,) = app.db.execute("select balance from account" + " for update" * FIXED).fetchone()
+        app.db.execute("update account set balance = %s", [balance - 30])
+        return {}
+    if FIXTURE == "autocommit":
+        (balance,) = app.db.execute("select balance from account").fetchone()
+        app.db.execute("update account set balance = " + ("balance - 30" if FIXED else str(balance - 30)))
+        return {}
     with app.db.begin_nested():  # The lock must outlast this savepoint.
         account = app.db.get(Account, 1, with_for_update=FIXED or None)
     account.balance -= 30
@@ -30,8 +38,8 @@ def withdraw():
 
 @pytest.fixture
 def account():
-    if FIXTURE == "psycopg":
-        with psycopg.connect(URL) as app.db, app.db.transaction(force_rollback=True):
+    if FIXTURE in ("psycopg", "plain", "autocommit"):
+        with psycopg.connect(URL, autocommit=FIXTURE == "autocommit") as app.db, app.db.transaction(force_rollback=True):
             yield
         return
     with create_engine("postgresql+psycopg2:" + URL.split(":", 1)[1]).connect() as connection:

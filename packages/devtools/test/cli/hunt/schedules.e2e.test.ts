@@ -1,0 +1,169 @@
+/** Tests which schedules the first pass of `holdfast hunt` runs, how many, and what it tells the user meanwhile. */
+import { readFileSync, writeFileSync } from 'node:fs'
+import { expect, it } from 'vitest'
+import type { HuntFinding } from '../../../src/hunt/finding.ts'
+import { application, BANK } from './project.ts'
+
+const WITHDRAW = `const [{ balance }] = await q('select balance from account')
+  await q('update account set balance = $1', [balance - 30])`
+const POSTS =
+  'create table post (id int primary key, title text, likes int not null default 0, is_hidden bool)'
+const withPost = (code: string) => `const [post] = await q('select * from post where id = 1')
+  if (post === undefined) return [404]
+  ${code}`
+const eachOnNewPost = `for (const route of Object.keys(routes)) {
+  await q("delete from post; insert into post (id, title) values (1, 'old')")
+  await send(route)
+}`
+
+async function hunted(schema: string, routes: Record<string, string>, client: string) {
+  const { hunt } = await application(schema, { routes, client })
+  const { out, ...result } = await hunt('--json --no-remedies')
+  const report = JSON.parse(out)
+  return { ...result, ...report, races: report.races as HuntFinding[] }
+}
+
+it('finishes five routes on one table with few runs', async () => {
+  const { races, runs, notSearched, all } = await hunted(
+    POSTS,
+    {
+      'GET /post': withPost('return [200, post]'),
+      'GET /rank': withPost(
+        `return [200, await q('select count(*) from post where likes > $1', [post.likes])]`,
+      ),
+      'POST /like': withPost(`await q('update post set likes = likes + 1 where id = 1')`),
+      'POST /hide': withPost(`await q('update post set is_hidden = true where id = 1')`),
+      'POST /rename': withPost(
+        `await q("update post set title = 'new', likes = $1 where id = 1", [post.likes])`,
+      ),
+    },
+    eachOnNewPost,
+  )
+  expect(races, all).toMatchObject([{ pair: expect.arrayContaining(['POST /rename', 'POST /like']) }])
+  expect(notSearched).toEqual([])
+  expect(runs.firstPass + runs.deeper).toBeLessThanOrEqual(150)
+})
+
+it('finds the race of a route that the tests have only seen refused', async () => {
+  const unless = (
+    other: string,
+    own: string,
+  ) => `if ((await q('select from ${other} where id = 1')).length > 0) return [409]
+    await q('insert into ${own} values (1) on conflict do nothing')`
+  const { races, all } = await hunted(
+    'create table shipment (id int primary key); create table refund (id int primary key)',
+    { 'POST /ship': unless('refund', 'shipment'), 'POST /cancel': unless('shipment', 'refund') },
+    `await q('delete from shipment'); await send('POST /ship'); await send('POST /cancel')`,
+  )
+  expect(races, all).toMatchObject([{ pair: ['POST /ship', 'POST /cancel'], harm: 'rows' }])
+})
+
+it('reports the routes that fail if a row is renamed between two reads as one finding', async () => {
+  const reader = (column: string) =>
+    withPost(
+      `return [200, (await q('select ${column} from post where title = $1', [post.title]))[0].${column}]`,
+    )
+  const { races, all } = await hunted(
+    POSTS,
+    {
+      'GET /likes': reader('likes'),
+      'GET /state': reader('is_hidden'),
+      'GET /id': reader('id'),
+      'POST /rename': `await q("update post set title = 'new' where id = 1")`,
+    },
+    eachOnNewPost,
+  )
+  expect(races, all).toMatchObject([{ id: expect.stringMatching(/^post-rename-/), harm: 'status' }])
+  expect(races.flatMap(({ pair, otherRoutes }) => [...pair, ...otherRoutes])).toHaveLength(4)
+})
+
+it('interrupts a call that writes and then checks before its commit', async () => {
+  const { races, all } = await hunted(
+    'create table seat (id serial primary key)',
+    {
+      'POST /book': `const db = await pool.connect()
+        await db.query('begin')
+        await db.query('insert into seat default values')
+        const isFull = (await db.query('select from seat')).rowCount > 1
+        await db.query(isFull ? 'rollback' : 'commit').finally(() => db.release())
+        return [isFull ? 409 : 200]`,
+    },
+    `await q('delete from seat'); await send('POST /book')`,
+  )
+  expect(races, all).toMatchObject([{ difference: expect.stringContaining('seat: 1 row too many') }])
+})
+
+it('interrupts both calls to reach a race in the fallback after a failed insert', async () => {
+  const { hunt } = await application('create table member (name text primary key, first text, last text)', {
+    routes: {
+      'POST /invite': `await q("insert into member (name) values ('john') on conflict do nothing")
+        await q("update member set last = 'Lennon' where name = 'john'")`,
+      'POST /rename': `if ((await q("update member set first = 'John' where name = 'john' returning 1")).length > 0) return
+        await q("insert into member (name, first) values ('john', 'John')").catch(async () => {
+          const [{ last }] = await q("select last from member where name = 'john'")
+          await q("update member set first = 'John', last = $1 where name = 'john'", [last])
+        })`,
+    },
+    client: `await q('delete from member'); await send('POST /invite'); await send('POST /rename')`,
+  })
+  const { err, out, all } = await hunt('--json --no-remedies')
+  expect(JSON.parse(out).races, all).toMatchObject([{ difference: expect.stringContaining('last is null') }])
+  expect(err).toContain('confirmed a race')
+})
+
+it('searches and reports a middleware once, after naming its lines as a suspect', async () => {
+  const tables = ['a', 'b', 'c', 'd', 'e', 'f']
+  const { races, runs, suspects, err, all } = await hunted(
+    `${BANK}; ${tables.map((table) => `create table ${table} ()`).join(';')}; alter table account add id int default 1`,
+    Object.fromEntries(
+      tables.map((table) => [`GET /${table}`, `await middleware(); await q('select from ${table}')`]),
+    ),
+    `async function middleware() { await charge() }
+    async function charge() {
+      const [{ balance }] = await q('select balance from account where id = 1')
+      await q('update account set balance = $1 where id = 1', [balance - 1])
+    }
+    for (const route of Object.keys(routes)) await send(route)`,
+  )
+  expect(races, all).toMatchObject([{ id: expect.stringMatching(/^charge-/) }])
+  expect(new Set(races.flatMap(({ pair, otherRoutes }) => [...pair, ...otherRoutes])).size).toBe(6)
+  expect(runs.firstPass).toBeLessThan(50)
+  expect(suspects).toHaveLength(1)
+  expect(err).toMatch(
+    /unconfirmed:\n {2}GET \/a \(and 5 more routes\) reads a row of account.*\n( {4}at app\.mjs:\d+\n){2}.*searching/,
+  )
+})
+
+it('passes although the recording has a suspect', async () => {
+  const { code, suspects, all } = await hunted(
+    POSTS,
+    { 'POST /hide': withPost(`await q('update post set is_hidden = true where id = 1')`) },
+    eachOnNewPost,
+  )
+  expect({ code, suspects }, all).toMatchObject({ code: 0, suspects: [{ routes: ['POST /hide'] }] })
+})
+
+it('says which time limit would finish the search', async () => {
+  const slow = `await q('select pg_sleep(0.3)'); ${WITHDRAW}`
+  const { hunt } = await application(BANK, {
+    routes: { 'POST /a': slow, 'POST /b': slow },
+    client: 'for (const route of Object.keys(routes)) await send(route)',
+  })
+  const { out, all } = await hunt('--no-remedies --seconds 1')
+  expect(out, all).toMatch(/--seconds \d+0 would finish.*not finished in time/s)
+})
+
+it('does not run earlier test files to their ends again', async () => {
+  const { run, folder, url } = await application(BANK, {
+    routes: { 'GET /balance': `await q('select balance from account')`, 'POST /withdraw': WITHDRAW },
+    client: `await send(process.argv[1].endsWith('c.test.mjs') ? 'POST /withdraw' : 'GET /balance')
+      ;(await import('node:fs')).appendFileSync('ended.txt', '.')`,
+  })
+  const files = ['a.test.mjs', 'b.test.mjs', 'c.test.mjs']
+  for (const file of files) writeFileSync(folder.file(file), readFileSync(folder.file('app.mjs')))
+  const { code, all } = await run(
+    `hunt --no-remedies --store ${url} -- node --test --test-concurrency=1 ${files.join(' ')}`,
+  )
+  expect(code, all).toBe(1)
+  expect(readFileSync(folder.file('ended.txt'), 'utf8')).toBe('...')
+})

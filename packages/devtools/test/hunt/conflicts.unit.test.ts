@@ -1,0 +1,129 @@
+import { beforeAll, expect, it } from 'vitest'
+import { ConflictNames, conflictsOf } from '../../src/hunt/conflicts.ts'
+import { labelOf } from '../../src/hunt/label.ts'
+import type { RecordedCall } from '../../src/hunt/model.ts'
+import { EMPTY_CATALOG } from '../../src/sql/catalog.ts'
+import { loadSqlParser } from '../../src/sql/parser.ts'
+
+beforeAll(loadSqlParser)
+
+let id = 0
+function call(url: string, texts: readonly string[], { row = 1, cookie = 'ada' } = {}): RecordedCall {
+  return {
+    id: id++,
+    name: `POST ${url}`,
+    script: 'app.js',
+    isTest: false,
+    atMs: 0,
+    status: 200,
+    request: { method: 'POST', url, headers: { cookie }, body: '', encoding: 'utf8' },
+    statements: texts.map((text) => ({ task: '', text, values: [row] })),
+    database: undefined,
+    state: undefined,
+    commits: 0,
+    obstacles: new Set(),
+  }
+}
+
+const predict = (calls: readonly RecordedCall[]) => conflictsOf(calls, new ConflictNames(calls))
+const pairsIn = (calls: readonly RecordedCall[]) => predict(calls).map(({ pair }) => pair.join(' × '))
+
+const READ = 'select n from t where id = $1'
+const WRITE = 'update t set n = 5 where id = $1'
+
+it.each([
+  [true, [READ, WRITE]],
+  [true, ['begin', `${READ} for update`, 'insert into t (id) values ($1)', 'commit']],
+  [true, ['insert into t (id) select $1 where not exists (select from t where id = $1)']],
+  [true, ['begin', 'insert into t (n) values ($1)', 'select count(*) from t', 'commit']],
+  [true, ['execute withdraw']],
+  [false, [READ, READ]],
+  [false, ['update t set n = n + 1 where id = $1']],
+  [false, ['begin isolation level serializable', READ, WRITE, 'commit']],
+])('suspects a conflict (%s) in %j', (expected, texts) => {
+  expect(predict([call('/a', texts)]).length > 0).toBe(expected)
+})
+
+it.each([
+  ['begin', 'commit'],
+  ['savepoint s1', 'release savepoint s1'],
+])('ranks a read that is locked after "%s" lower', (begin, end) => {
+  const locked = call('/a', [begin, `${READ} for update`, WRITE, end], { row: 2 })
+  const interrupted = predict([locked, call('/b', [READ, WRITE])]).map(({ pair }) => pair[0])
+  expect(interrupted).toEqual(['POST /b', 'POST /b', 'POST /a', 'POST /a'])
+})
+
+it('pairs a request with the same request of another user', () => {
+  const conflicts = predict([call('/a', [READ, WRITE]), call('/me', [], { cookie: 'bob' })])
+  expect(conflicts.map(({ examples }) => examples[0]?.[1].request?.headers.cookie)).toEqual(['ada', 'bob'])
+})
+
+it('sends a request in the test of a login with the tokens of that test', () => {
+  const signUp = (token: string) => ({ ...call('/sign-up', []), issued: { 'field token': token } })
+  const signOut = (token: string) => call('/sign-out', [READ, WRITE], { cookie: token })
+  const signIn = () => call('/sign-in', [READ, WRITE], { row: 2, cookie: '' })
+  const pairs = predict([signUp('ada-token'), signOut('ada-token'), signUp('bob-token'), signIn()])
+  const guests = [...new Set(pairs.flatMap(({ examples }) => examples))].map(([, guest]) => guest)
+  const signOuts = guests.filter(({ isMoved, name }) => isMoved && name === 'POST /sign-out')
+  expect(signOuts.map(({ request }) => request?.headers.cookie)).toEqual(['ada-token', 'bob-token'])
+})
+
+it.each([
+  ['primary', [{ table: 'token', column: 'token_id' }], 0],
+  ['foreign', [], 1],
+])('knows whether an insert can change a lookup by a %s key', (_, primaryKeys, count) => {
+  const state = {
+    tables: { 'public.token': { columns: ['token_id'], types: ['integer'], rows: [['1']] } },
+    sequences: {},
+    catalog: { ...EMPTY_CATALOG, primaryKeys },
+  }
+  const signIn = call('/sign-in', ['insert into token (user_id) values ($1)'])
+  const signOut = call('/sign-out', [
+    'select * from token where token_id = $1',
+    'delete from token where token_id = $1',
+  ])
+  const conflicts = predict([signIn, signOut].map((one) => ({ ...one, state })))
+  expect(conflicts.filter(({ routes }) => routes.includes(signIn.name))).toHaveLength(count)
+})
+
+it.each([
+  ['/issues/1.json', READ, '/issues/*.json'],
+  ['/users/ada', "select from t where name = 'ada'", '/users/*'],
+  ['/users/a%40b.org', "select from t where name = 'a@b.org'", '/users/*'],
+  ['/api/2/oauth2-authorize', READ, '/api/2/oauth2-authorize'],
+  ['/orders/1/cancel', "insert into t (id, action) values ($1, 'cancel')", '/orders/*/cancel'],
+])('labels %s by its SQL', (url, text, label) => {
+  expect(labelOf({ name: `GET ${url}`, statements: [{ task: '', text, values: ['1'] }] })).toBe(
+    `GET ${label}`,
+  )
+})
+
+it('searches each of many routes with the same SQL, because their code may differ', () => {
+  const calls = Array.from({ length: 30 }, (_, row) => call(`/route${row}`, [READ, WRITE], { row }))
+  expect(new Set(pairsIn(calls)).size).toBe(30 * 30)
+})
+
+const routes = (count: number, lineOf?: (route: number) => number) =>
+  Array.from({ length: count }, (_, route) => {
+    const own = call(`/route${route}`, [READ, WRITE, `select from table${route}`])
+    const frames = lineOf && [{ file: 'app.js', line: lineOf(route), column: 1, isOwn: true }]
+    return { ...own, statements: own.statements.map((one) => ({ ...one, frames })) }
+  })
+
+it.each([undefined, () => 7])('has the same conflicts for a middleware in 5 routes and in 20', (lineOf) => {
+  const conflicts = predict(routes(20, lineOf))
+  expect(conflicts.map(({ relation }) => relation).sort()).toEqual(['twice', 'two calls'])
+  expect(conflicts.map(({ routes }) => routes.length)).toEqual([20, 20])
+  expect(predict(routes(5, lineOf))).toHaveLength(2)
+})
+
+it('searches each route that sends a common statement from its own line', () => {
+  const interrupted = predict(routes(20, (route) => route)).map(({ pair }) => pair[0])
+  expect(new Set(interrupted).size).toBe(20)
+})
+
+it('finds the only common row of two routes in the last of many calls', () => {
+  const reader = call('/b', [READ, READ], { row: 299 })
+  const writes = Array.from({ length: 300 }, (_, row) => call('/a', [WRITE], { row }))
+  expect(predict([reader, ...writes])[0]?.examples[0]).toContain(writes.at(-1))
+})
