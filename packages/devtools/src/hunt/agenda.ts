@@ -1,6 +1,7 @@
 /** Tracks which conflicts are decided, and which jobs are left. Does no I/O. See `confirm.ts`. */
 import type { ConflictResult } from './cache.ts'
-import type { Conflict, Relation } from './conflicts.ts'
+import type { Relation } from './conflict-names.ts'
+import type { Conflict } from './conflicts.ts'
 import { crashScenarioOf } from './crash/suspects.ts'
 import type { Example } from './examples.ts'
 import { forkEntries, imagesOf } from './images.ts'

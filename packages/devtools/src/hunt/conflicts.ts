@@ -10,7 +10,8 @@
  */
 import { mayTouchSameRow } from '../sql/accesses.ts'
 import { statementsOf } from '../sql/analyze.ts'
-import { grouped, kindOf, pathOf, varied } from './calls.ts'
+import { grouped, pathOf, varied } from './calls.ts'
+import type { ConflictNames, Relation } from './conflict-names.ts'
 import {
   type Branch,
   branchesOf,
@@ -25,9 +26,6 @@ import {
 import { digest, type RecordedCall } from './model.ts'
 import { type Split, splitsOf } from './splits.ts'
 import { onAnyRow, type Use, usesOf } from './uses.ts'
-
-/** How the two calls of an example are related. The same statements can race in one relation, and not in another. */
-export type Relation = 'twice' | 'last of a series' | 'other user' | 'two calls' | 'refusal' | 'crash'
 
 /** What a conflict looks like, the most suspicious first. */
 export const SUSPICIONS = [
@@ -53,58 +51,7 @@ export interface Conflict {
   readonly split?: Split
 }
 
-/** So many routes with otherwise different SQL share a statement. Fewer may well send it from different code. */
-const MANY_ROUTES = 4
-/** How many callers tell a middleware from a function that each route calls. */
-const CALLERS = 2
 const EXAMPLES_MAX = 8
-
-/** Knows the statements that many routes share, and so which splits are one conflict. */
-export class ConflictNames {
-  readonly #shared: ReadonlySet<string>
-  /** The callers of each statement of each route, if they are known. */
-  readonly #callers = new Map<string, string>()
-  readonly #senders = new Map<string, Set<string>>()
-
-  constructor(calls: readonly RecordedCall[]) {
-    const routes = [...grouped(calls, ({ name }) => name).values()]
-    const different = [...grouped(routes, (all) => String([...new Set(all.map(kindOf))].sort())).values()]
-    const sent = different.flatMap(([all = []]) => [
-      ...new Set(all.flatMap(usesOf).map((use) => use.statement)),
-    ])
-    this.#shared = new Set(
-      [...grouped(sent, (one) => one)].flatMap(([one, all]) => (all.length >= MANY_ROUTES ? one : [])),
-    )
-    for (const call of calls)
-      for (const { statement, step } of usesOf(call)) {
-        this.#senders.set(statement, (this.#senders.get(statement) ?? new Set()).add(call.name))
-        const frames = call.statements[step]?.frames?.filter(({ isOwn }) => isOwn).slice(0, CALLERS) ?? []
-        if (frames.length > 0) this.#callers.set(call.name + statement, digest(frames))
-      }
-  }
-
-  isShared({ statement }: Use): boolean {
-    return this.#shared.has(statement)
-  }
-
-  /** Returns the routes that send all of these statements of `route`, from the same place. */
-  routesSharing(route: string, uses: readonly Use[]): string[] {
-    const last = uses.at(-1)?.statement
-    if (last === undefined || !uses.every((use) => this.isShared(use))) return []
-    return [...(this.#senders.get(last) ?? [])].filter(
-      (other) =>
-        uses.every(({ statement }) => this.#senders.get(statement)?.has(other)) &&
-        this.#callers.get(other + last) === this.#callers.get(route + last),
-    )
-  }
-
-  /** @param routes the interrupted route and its rival */
-  idOf(relation: Relation, [own, other]: readonly string[], { first, next, rival }: Split): string {
-    const code = this.isShared(first) && this.isShared(next) ? this.#callers.get(own + next.statement) : own
-    const rivalCode = this.isShared(rival) ? undefined : other
-    return [relation, code, first.statement, next.statement, rivalCode, rival.statement].join(' ')
-  }
-}
 
 interface Sighting extends Omit<Conflict, 'examples' | 'routes'> {
   readonly examples: () => readonly Example[]

@@ -57,7 +57,22 @@ export function withOtherUser([call]: Branch, calls: readonly RecordedCall[]): E
 
 /** Returns the nearest two calls of one test that use a common row. */
 export function neighboursOf(ones: Branch, others: Branch): Example | undefined {
-  return pairsInOneTest(ones, others).find(sharesRow)
+  const keysOf = (call: RecordedCall, writes: boolean) =>
+    usesOf(call).flatMap((use) =>
+      use.writes === writes ? [...use.keys].map((key) => `${call.script} ${use.table} ${key}`) : [],
+    )
+  const byKey = (some: Branch, writers: Branch): Example[] => {
+    const written = grouped(
+      writers.flatMap((call) => keysOf(call, true).map((key) => ({ call, key }))),
+      ({ key }) => key,
+    )
+    return nearestPairs(some, (one) =>
+      keysOf(one, false).flatMap((key) => written.get(key)?.map(({ call }) => call) ?? []),
+    )
+  }
+  const nearest = pairsInOneTest(ones, others)
+  if (nearest.length === 0) return undefined
+  return nearest.find(sharesRow) ?? [...byKey(ones, others), ...byKey(others, ones)].find(sharesRow)
 }
 
 /**

@@ -21,6 +21,10 @@ import { headlineOf, inLanguageOf } from './wording.ts'
 export interface HuntFinding {
   /** Identifies the race in files, alerts and acceptances. See `identity.ts`. */
   readonly id: string
+  /** Findings with one cause are reported as one. */
+  readonly cause: string
+  /** In a report, the ids of further findings with this cause. Each is accepted on its own. */
+  readonly otherIds?: readonly string[]
   readonly harm: Harm
   readonly anomaly: RaceAnomaly | 'half done'
   /** The names of the requests A and B. */
@@ -89,7 +93,7 @@ export function withHarmlessRemovals(report: RaceReport, { actions }: HuntScenar
 }
 
 export function huntFindingOf(
-  { id, finding }: Identified,
+  { id, cause, finding }: Identified,
   scenario: HuntScenario,
   root: string,
 ): HuntFinding {
@@ -97,6 +101,7 @@ export function huntFindingOf(
   const [a, b] = scenario.actions
   return {
     id,
+    cause,
     harm,
     anomaly,
     pair: [a.name, b.name],

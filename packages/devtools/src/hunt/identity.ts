@@ -17,7 +17,7 @@ import { harmOf } from '../race/oracle/difference.ts'
 import { byHarm } from '../race/oracle/harm.ts'
 import { textOf } from '../race/report/source-location.ts'
 import type { Frame } from '../race/scheduler/task.ts'
-import { accessesOf, isBookkeeping, isWrite, type TableAccess } from '../sql/accesses.ts'
+import { accessesOf, isBookkeeping, isWrite } from '../sql/accesses.ts'
 import { EMPTY_CATALOG } from '../sql/catalog.ts'
 import { digest, type HuntScenario } from './model.ts'
 import { type Use, usesOf } from './uses.ts'
@@ -31,6 +31,8 @@ interface Origin {
 
 export interface Identified {
   readonly id: string
+  /** Equal for the races of one stale read and its write. Their ids differ if other data ends up wrong. */
+  readonly cause: string
   readonly finding: RaceFinding
 }
 
@@ -44,8 +46,11 @@ export function identify(findings: readonly RaceFinding[], origin: Origin): Iden
     const { label, code } = culpritOf(finding, origin)
     const wrong = wrongDataOf(finding)
     const staleRead = digest([code, racingSteps(finding)[0]?.reads])
-    const id = removalIdOf(finding, origin) ?? idOf(label, [finding.harm, wrong, code])
-    return { finding, wrong, staleRead, id }
+    const removal = removalIdOf(finding, origin)
+    const cause =
+      removal ??
+      digest([code, checkedKeysOf(finding), racingSteps(finding).at(-1)?.writes, finding.deadlock && wrong])
+    return { finding, wrong, staleRead, cause, id: removal ?? idOf(label, [finding.harm, wrong, code]) }
   })
   // Other schedules often show a milder effect of the same stale read, or a part of the same effect.
   return all.filter(
@@ -87,9 +92,11 @@ function removalIdOf(
     .filter(({ task, result }) => task !== victim && result?.rowCount !== 0)
     .flatMap((step) => accessesOf(step, EMPTY_CATALOG).map((access) => ({ ...access, step })))
     .filter(({ kind, table, sets = [], step }) => {
-      const reads = own.flatMap((one) => (one.number < step.number ? accessesOf(one, EMPTY_CATALOG) : []))
-      const removes = (read: TableAccess) => kind === 'delete' || sets.some((column) => read.keys.has(column))
-      return reads.some((read) => read.table === table && removes(read))
+      const usesIn = (some: readonly ReportedStep[]) =>
+        some.flatMap((one) => accessesOf(one, EMPTY_CATALOG)).filter((one) => one.table === table)
+      const isKey = (column: string) => usesIn(own).some(({ keys }) => keys.has(column))
+      const hasRead = usesIn(own.filter(({ number }) => number < step.number)).length > 0
+      return hasRead && (kind === 'delete' || sets.some(isKey))
     })
   // The children of a row are deleted first.
   const removal = removals.at(-1)
@@ -144,13 +151,13 @@ function wrongDataOf(finding: RaceFinding): string[] {
   const raced = all.filter((table) => steps.at(-1)?.writes.includes(table))
   const tables = raced.length > 0 ? raced : all
   if (columns.length > 0) return sorted([...columns, ...tables])
-  const [read] = lastCheckOf(finding).flatMap((step) => accessesOf(step, EMPTY_CATALOG))
   const fails = failedTasksOf(difference).length > 0
-  return sorted([
-    ...tables,
-    `${read?.table}(${sorted(read?.keys.keys() ?? [])})`,
-    ...(fails ? ['failure'] : []),
-  ])
+  return sorted([...tables, checkedKeysOf(finding), ...(fails ? ['failure'] : [])])
+}
+
+function checkedKeysOf(finding: RaceFinding): string {
+  const [read] = lastCheckOf(finding).flatMap((step) => accessesOf(step, EMPTY_CATALOG))
+  return `${read?.table}(${sorted(read?.keys.keys() ?? [])})`
 }
 
 /** Of several stale reads of one table, the diagnosis may blame any. The last before the write is always the same. */
@@ -200,12 +207,14 @@ const READS_AND_WRITES = /or_?create/i
 
 function chainOf(read: ReportedStep, write: ReportedStep): Frame[] {
   const [before = [], after = []] = [read, write].map(({ stack }) => stack?.filter(({ isOwn }) => isOwn))
+  // One call of the ORM has sent both statements, as `set` does for a relation.
+  const isOneCall = write.stack?.[0]?.isOwn === true && digest(before) === digest(after)
   const common = after.findIndex((frame, at) => {
     const lines = before.flatMap(({ file, name, line }) =>
       file === frame.file && name === frame.name ? line : [],
     )
     if (!lines.includes(frame.line)) return lines.length > 0
-    return at === 0 && READS_AND_WRITES.test(enclosingLines(frame)[0] ?? '')
+    return at === 0 && (isOneCall || READS_AND_WRITES.test(enclosingLines(frame)[0] ?? ''))
   })
   return after.slice(0, common + 1)
 }

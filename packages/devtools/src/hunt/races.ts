@@ -4,7 +4,7 @@ import { byHarm } from '../race/oracle/harm.ts'
 import type { Accepted } from './accepted.ts'
 import type { Job, Searched } from './agenda.ts'
 import type { ConflictResult } from './cache.ts'
-import type { ConflictNames } from './conflicts.ts'
+import type { ConflictNames } from './conflict-names.ts'
 import { findingsIn, type HuntFinding, huntFindingOf } from './finding.ts'
 import { identify, originOf, racingUsesOf } from './identity.ts'
 import type { Project } from './launch.ts'
@@ -74,8 +74,11 @@ export class Races {
     const found = this.#found.get(host) ?? new Map<string, RaceFinding>()
     this.#found.set(host, found)
     const findings: HuntFinding[] = []
-    for (const { id, finding } of identify(report ? findingsIn(report) : [], originOf(scenario, root))) {
-      let shown = huntFindingOf({ id, finding: withoutSecrets(finding, secrets) }, scenario, root)
+    for (const { id, cause, finding } of identify(
+      report ? findingsIn(report) : [],
+      originOf(scenario, root),
+    )) {
+      let shown = huntFindingOf({ id, cause, finding: withoutSecrets(finding, secrets) }, scenario, root)
       if (!found.has(id)) found.set(id, finding)
       if (!this.#first.has(id) && standingOf(shown, accepted) === 'race') {
         const needed = await neededPartOf(verdict, finding, host)
@@ -85,7 +88,8 @@ export class Races {
       }
       const first = this.#first.get(id) ?? shown
       const { task, uses } = racingUsesOf(finding)
-      const sharing = this.#names.routesSharing(shown.pair[task] as string, uses)
+      const [read, write] = [uses[0], uses.at(-1)]
+      const sharing = read && write ? this.#names.routesSharing(shown.pair[task] as string, read, write) : []
       const routes = new Set([...first.otherRoutes, ...shown.pair, ...sharing])
       this.#first.set(id, { ...first, otherRoutes: [...routes].filter((one) => !first.pair.includes(one)) })
       findings.push(shown)

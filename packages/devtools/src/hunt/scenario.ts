@@ -1,7 +1,7 @@
 /** Turns recorded calls into what a search needs: actions, rows, and where to pause the command. Pure. */
 import { EMPTY_CATALOG } from '../sql/catalog.ts'
 import { writtenTables } from './calls.ts'
-import type { ConflictNames } from './conflicts.ts'
+import type { ConflictNames } from './conflict-names.ts'
 import { usesIssued } from './credentials.ts'
 import type { DatabaseState } from './database-state.ts'
 import type { Example } from './examples.ts'

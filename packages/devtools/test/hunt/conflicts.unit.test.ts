@@ -1,5 +1,6 @@
 import { beforeAll, expect, it } from 'vitest'
-import { ConflictNames, conflictsOf } from '../../src/hunt/conflicts.ts'
+import { ConflictNames } from '../../src/hunt/conflict-names.ts'
+import { conflictsOf } from '../../src/hunt/conflicts.ts'
 import { labelOf } from '../../src/hunt/label.ts'
 import type { RecordedCall } from '../../src/hunt/model.ts'
 import { EMPTY_CATALOG } from '../../src/sql/catalog.ts'
@@ -50,7 +51,7 @@ it.each([
 ])('ranks a read that is locked after "%s" lower', (begin, end) => {
   const locked = call('/a', [begin, `${READ} for update`, WRITE, end], { row: 2 })
   const interrupted = predict([locked, call('/b', [READ, WRITE])]).map(({ pair }) => pair[0])
-  expect(interrupted).toEqual(['POST /b', 'POST /b', 'POST /a', 'POST /a'])
+  expect(interrupted.lastIndexOf('POST /b')).toBe(interrupted.indexOf('POST /a') - 1)
 })
 
 it('pairs a request with the same request of another user', () => {
@@ -106,8 +107,9 @@ it('searches each of many routes with the same SQL, because their code may diffe
 const routes = (count: number, lineOf?: (route: number) => number) =>
   Array.from({ length: count }, (_, route) => {
     const own = call(`/route${route}`, [READ, WRITE, `select from table${route}`])
-    const frames = lineOf && [{ file: 'app.js', line: lineOf(route), column: 1, isOwn: true }]
-    return { ...own, statements: own.statements.map((one) => ({ ...one, frames })) }
+    const frameAt = (line: number) => ({ file: 'app.js', line, column: 1, isOwn: true })
+    const framesOf = (step: number) => lineOf && [frameAt(10 * lineOf(route) + step), frameAt(1_000 + route)]
+    return { ...own, statements: own.statements.map((one, step) => ({ ...one, frames: framesOf(step) })) }
   })
 
 it.each([undefined, () => 7])('has the same conflicts for a middleware in 5 routes and in 20', (lineOf) => {

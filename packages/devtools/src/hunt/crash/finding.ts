@@ -122,8 +122,10 @@ function crashFindingOf(
     'escaped write': `the write to ${writes[0]?.writes[0] ?? 'the database'} escapes the transaction: use the transaction's connection`,
     'early key': 'store the key in the transaction of its effect, as `once` of Holdfast does',
   }
+  const id = idOf(`${name} crash`, [...missing].sort())
   return {
-    id: idOf(`${name} crash`, [...missing].sort()),
+    id,
+    cause: id,
     harm: 'rows',
     anomaly: 'half done',
     pair: [name, CRASH],

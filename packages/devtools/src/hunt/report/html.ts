@@ -65,7 +65,7 @@ function link(finding: HuntFinding, standing: Standing): string {
 }
 
 function card(finding: HuntFinding, standing: Standing, { accepted, acceptedFile }: HuntReport): string {
-  const { id, pair, headline, difference, changes, remedy, file, otherRoutes } = finding
+  const { id, pair, headline, difference, changes, remedy, file, otherRoutes, otherIds = [] } = finding
   const code = (text: string): string => `<code>${escaped(text)}</code>`
   const isCrash = finding.anomaly === 'half done'
   const lanes = isCrash ? { kept: 'before the crash', lost: 'after the crash' } : { A: pair[0], B: pair[1] }
@@ -78,7 +78,12 @@ function card(finding: HuntFinding, standing: Standing, { accepted, acceptedFile
     ['Accepted', escaped(accepted.get(id) ?? '')],
     ['Remedy', fails(standing) ? escaped(remedy) : ''],
     ['Repeat', file === undefined ? '' : code(`npx holdfast race ${file}`)],
-    ['Accept', fails(standing) ? `Add ${code(`"${id}": "your reason"`)} to ${code(acceptedFile)}.` : ''],
+    [
+      'Accept',
+      fails(standing)
+        ? `Add ${code([id, ...otherIds].map((one) => `"${one}": "your reason"`).join(', '))} to ${code(acceptedFile)}.`
+        : '',
+    ],
   ].flatMap(([name, html]) => (html === '' ? [] : `<dt>${name}</dt><dd>${html}</dd>`))
   return `<details class="panel" id="${id}"${fails(standing) ? ' open' : ''}>
 <summary>${badge(standing)}<b>${escaped(pairText(finding))}</b></summary>

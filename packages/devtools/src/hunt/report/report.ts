@@ -59,20 +59,21 @@ export function conflictResultsOf({ results }: Pick<HuntReport, 'results'>): Rep
   return results.filter(({ pair }) => pair[1] !== CRASH)
 }
 
-/** Returns each finding with this standing once, the worst first. */
+/** Returns one finding for each cause with this standing, the worst first. Accepted findings keep their own reasons. */
 export function findingsOf({ results, accepted }: HuntReport, standing: Standing): HuntFinding[] {
-  return [
-    ...grouped(
-      results.flatMap(({ findings }) => findings),
-      ({ id }) => id,
-    ).values(),
-  ]
-    .map((all) => ({
-      ...(all[0] as HuntFinding),
-      otherRoutes: [...new Set(all.flatMap((one) => one.otherRoutes))],
-    }))
+  const all = results
+    .flatMap(({ findings }) => findings)
     .filter((finding) => standingOf(finding, accepted) === standing)
     .sort((a, b) => byHarm(a.harm, b.harm))
+  return [...grouped(all, ({ id, cause }) => (standing === 'accepted' ? id : cause)).values()].map((same) => {
+    const first = same[0] as HuntFinding
+    const routes = new Set(same.flatMap(({ pair, otherRoutes }) => [...pair, ...otherRoutes]))
+    return {
+      ...first,
+      otherRoutes: [...routes].filter((route) => !first.pair.includes(route)),
+      otherIds: [...new Set(same.map(({ id }) => id))].slice(1),
+    }
+  })
 }
 
 export function acceptGapsCommand({ acceptedFile }: HuntReport): string {

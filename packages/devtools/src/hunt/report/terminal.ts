@@ -46,12 +46,16 @@ export function findingLines(report: HuntReport, width: number): string[] {
   const failures = failuresOf(report)
   return [
     ...failures.flatMap((finding) => {
-      const { otherRoutes: others } = finding
+      const { otherRoutes: others, otherIds = [] } = finding
       return [
         `${titleOf(finding)}${isRemembered(finding) ? ' (remembered)' : ''}`,
         ...raceLines(finding, width),
         ...(others.length > 0 ? [`  the same cause is in ${plural(others.length, 'more route')}:`] : []),
         ...others.map((route) => `    ${oneLine(route)}`),
+        ...(otherIds.length > 0
+          ? ['  it makes other data wrong too, with a file and an id for each case:']
+          : []),
+        ...otherIds.map((id) => `    ${id}`),
         '',
       ]
     }),

@@ -7,6 +7,7 @@ import { statusClassOf } from '../../race/oracle/harm.ts'
 import { learnNoise } from '../../race/oracle/learn-noise.ts'
 import { Noise, type Snapshot } from '../../race/oracle/noise.ts'
 import type { StepStatement } from '../../race/scheduler/task.ts'
+import { writesRows } from '../../sql/analyze.ts'
 import { shapesOf } from '../calls.ts'
 import type { DatabaseState } from '../database-state.ts'
 import type { Search } from '../model.ts'
@@ -66,8 +67,7 @@ export async function screen(
     }
     for (const steps of points) {
       const ran = await judge(scheduleOf(task, [steps]))
-      for (const double of ran ? doubleSplitsOf(ran.sent, orders, task, steps, state) : [])
-        await judge(double)
+      for (const double of ran ? doubleSplitsOf(ran, orders, task, steps, state) : []) await judge(double)
     }
   }
   return { conflicts: [...conflicts], suspects, notes }
@@ -93,11 +93,11 @@ function splitsIn(orders: readonly [Sent, Sent], task: Task, state: DatabaseStat
 }
 
 /**
- * A split can send a call down a path that no serial order takes, such as the fallback after a failed insert. That
+ * A split can make a write fail, and so send a call down a path that no serial order takes: a fallback or a retry. That
  * path has splits of its own. To reach them, the first part of the rival opens the path, and the rest interrupts it.
  */
 function doubleSplitsOf(
-  sent: Sent,
+  { sent }: PairRun,
   orders: readonly Sent[],
   task: Task,
   steps: number,
@@ -105,7 +105,11 @@ function doubleSplitsOf(
 ): Schedule[] {
   const pathOf = (statements: readonly StepStatement[]) =>
     String(statements.flatMap((one) => shapesOf({ statements: [one] })))
-  if (orders.some((serial) => pathOf(serial[task]) === pathOf(sent[task]))) return []
+  const hasFailed = sent[task].some(
+    ({ text, error, result }, at) =>
+      at >= steps && (error !== undefined || (writesRows(text) && result?.rowCount === 0)),
+  )
+  if (!hasFailed || orders.some((serial) => pathOf(serial[task]) === pathOf(sent[task]))) return []
   const own = usesOf({ statements: sent[task], state })
   const theirs = usesOf({ statements: sent[rivalOf(task)], state })
   const isBeforeWrite = (uses: typeof own, at: number) => uses.some((use) => use.writes && use.step >= at)
