@@ -100,8 +100,6 @@ export class Agenda {
     const all = this.conflicts.filter(({ relation }) => relation !== 'crash')
     const jobsOf = (some: readonly Conflict[]) => [...new Set(some.flatMap((one) => this.jobsOf(one)))]
     const isClean = ({ result }: Job) => result?.kind === 'clean' && result.findings.length === 0
-    const routesOf = ({ example, relation }: Job) =>
-      String([relation, ...example.map(({ name }) => name).sort()])
     const searched = new Set(jobsOf(all).flatMap((job) => (job.seen ? routesOf(job) : [])))
     const writing = all.filter(({ suspicion }) => suspicion !== 'locked' && suspicion !== 'only reads')
     const untried = jobsOf(writing).filter(
@@ -120,8 +118,6 @@ export class Agenda {
   /** Returns the jobs of a full search: those that have worked, and the untried ones of other routes. */
   explorable(): Job[] {
     const all = [...this.#jobs.values()].filter(({ relation }) => relation !== 'crash')
-    const routesOf = ({ example, relation }: Job) =>
-      String([relation, ...example.map(({ name }) => name).sort()])
     const worked = all.filter(({ result }) => result?.kind === 'clean')
     const known = new Set(worked.map(routesOf))
     const isNew = (job: Job) => known.size < known.add(routesOf(job)).size
@@ -173,6 +169,10 @@ function decides({ result, seen }: Job, { relation, split }: Conflict): boolean 
     seen?.met.includes(first.table) === true &&
     [first, next, rival].every(({ statement }) => seen.statements.includes(statement))
   )
+}
+
+function routesOf({ example, relation }: Job): string {
+  return String([relation, ...example.map(({ name }) => name).sort()])
 }
 
 function failuresOf({ result }: Job): number {

@@ -103,7 +103,8 @@ export class Confirmation {
       await withHost(this.#project, options, async (host) => {
         this.#readyMs = performance.now()
         await this.#useHost(host, entry)
-        ;[this.#spentMs, this.#readyMs] = [this.#seconds() * 1_000, undefined]
+        this.#spentMs = this.#seconds() * 1_000
+        this.#readyMs = undefined
       })
     }
   }
@@ -127,6 +128,7 @@ export class Confirmation {
       const needs = alike.map(({ images }) => images)
       return forkEntries(packImages(needs, calls))[entry.tests ? 0 : 1]
     }
+    // Reaching a later test file would run all earlier ones again.
     const isLate = calls.some(({ request, script }) => request !== undefined && script !== entry.script)
     const isRequest = entry.request !== undefined && entry.operations.length === 0
     return isFirst && isLate && isRequest ? { ...EARLIEST, ports: entry.ports } : entry
@@ -142,8 +144,7 @@ export class Confirmation {
     }
     for (const isCrash of [false, true]) {
       const open = () => this.#agenda.open().filter(({ relation }) => (relation === 'crash') === isCrash)
-      const pass = () => this.#decide(host, entry, open(), goesOn)
-      await counted('firstPass', pass)
+      await counted('firstPass', () => this.#decide(host, entry, open(), goesOn))
       if (open().length > 0) return
     }
     const { remedies, seconds } = this.#options
@@ -164,10 +165,12 @@ export class Confirmation {
     for (const conflict of all)
       for (const job of this.#agenda.jobsOf(conflict)) {
         if (!goesOn()) return
-        // This host may lack the route, and the other jobs would then fail too.
-        if (!this.#agenda.isOpen(conflict) || this.#agenda.jobsOf(conflict).some((one) => failed.has(one)))
-          break
-        if (job.entries.length === 0 || !canRun(job, entry)) continue
+        if (!this.#agenda.isOpen(conflict)) break
+        // After one failure, this host probably lacks the route, and other jobs would fail too.
+        const isHopeless =
+          job.result !== undefined || this.#agenda.jobsOf(conflict).some((one) => failed.has(one))
+        const isOwn = job.entries.some((one) => covers(entry, one))
+        if (job.entries.length === 0 || !canRun(job, entry) || (isHopeless && !isOwn)) continue
         this.#options.advance(this.progress)
         if (!(await this.#tryJob(host, entry, job))) failed.add(job)
       }
@@ -287,13 +290,15 @@ export class Confirmation {
   }
 }
 
-function canRun({ example, images, searchedAt }: Job, entry: StopCondition): boolean {
-  if (entry.isForked || images.length > 0)
-    return images.length > 0 && images.every((key) => entry.operations.includes(key))
-  return searchedAt === undefined ? canRunAt(example, entry) : digest(searchedAt) === digest(entry)
+function canRun({ example, images, entries, searchedAt }: Job, entry: StopCondition): boolean {
+  if (entry.isForked) return images.length > 0 && images.every((key) => entry.operations.includes(key))
+  if (searchedAt !== undefined) return covers(entry, searchedAt)
+  return entries.some((one) => covers(entry, one)) || (images.length === 0 && canRunAt(example, entry))
 }
 
 /** True if trying a job at `entry` uses up one of its own entries. A run of all tests includes a run of some. */
 function covers(entry: StopCondition, own: StopCondition): boolean {
-  return entry.isForked ? entry.tests === undefined || own.tests !== undefined : digest(entry) === digest(own)
+  return entry.isForked && own.isForked
+    ? entry.tests === undefined || own.tests !== undefined
+    : digest(entry) === digest(own)
 }

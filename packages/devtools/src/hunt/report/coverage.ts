@@ -37,11 +37,12 @@ export function coverageOf(
     [...results.keys()].flatMap(({ relation, routes }) => (relation === 'crash' ? [] : routes)),
   )
   const kinds = new Set(calls.filter(stateOf).map(kindOf))
-  const hasKind = new Set(calls.filter(stateOf).map(({ name }) => name))
+  const represented = new Set(calls.filter(stateOf).map(({ name }) => name))
   const reasonOf = (call: RecordedCall): string => {
     if (call.statements.length === 0) return 'no SQL'
     if (call.status >= 400) return call.status < 500 ? 'refused' : 'failed'
-    const isCovered = kinds.has(kindOf(call)) || (suspected.has(call.name) && !hasKind.has(call.name))
+    // A route may have only conflicts that the calls of other routes stand for.
+    const isCovered = kinds.has(kindOf(call)) || (suspected.has(call.name) && !represented.has(call.name))
     return isCovered ? STATES.clean : 'no conflict suspected'
   }
   return [...grouped(calls, ({ name }) => name)].map(([name, all]) => {

@@ -23,6 +23,8 @@ const UNAUTHORIZED = 401
 export type Declined = Exclude<PairVerdict, { kind: 'searched' }> & {
   readonly isUnauthorized?: boolean
   readonly isUnstable?: boolean
+  /** True if the first action has failed on its own rows, before the second has run. */
+  readonly failsAlone?: boolean
 }
 
 export function unknown(reason: string): Declined {
@@ -104,7 +106,7 @@ export async function rehearse(
   }
   const run = await runOrder([0, 1])
   const reason = deviationOf(first, run, 0)
-  if (reason !== undefined) return unknown(reason)
+  if (reason !== undefined) return { ...unknown(reason), failsAlone: true }
   const sent = new Set(run.sent[0].map(({ text }) => shapeOf(text)))
   if (!expected.every((shape) => sent.has(shape)))
     return unknown('this copy did not send the recorded statements')

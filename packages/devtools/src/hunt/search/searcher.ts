@@ -123,6 +123,8 @@ export class Searcher {
   /** Loads the rows. It ends when the clone is dropped. */
   #client: ReturnType<typeof connectTo> | undefined
   readonly #found = new Map<RaceFinding, Found>()
+  /** The verdicts of the actions that fail even alone. */
+  readonly #failing = new Map<string, Declined>()
   /** The actions that have sent the same statements twice in a row. */
   readonly #steady = new Set<string>()
   /** Tables that the application has read only at first. It probably keeps them in a cache. */
@@ -147,10 +149,17 @@ export class Searcher {
   }
 
   async search(search: Search): Promise<PairVerdict> {
+    const key = digest([search.scenario.actions[0], search.scenario.atMs])
+    const verdict: SearchAttempt = this.#failing.get(key) ?? (await this.#searchWithEachSetting(search))
+    if (verdict.kind === 'unknown' && verdict.failsAlone) this.#failing.set(key, verdict)
+    return verdict
+  }
+
+  async #searchWithEachSetting(search: Search): Promise<SearchAttempt> {
     const { blocked } = this.#application
     const endMs = realNow() + resolveRaceOptions('hunt', search.options).seconds * 1_000
-    const verdicts: Partial<Record<Setting, PairVerdict>> = {}
-    let apart: PairVerdict | undefined
+    const verdicts: Partial<Record<Setting, SearchAttempt>> = {}
+    let apart: SearchAttempt | undefined
     const used = new Set<string>()
     blocked.clear()
     for (const setting of this.#settingsFor(search.scenario)) {
@@ -166,12 +175,14 @@ export class Searcher {
       if (verdict.kind === 'searched') this.#setting = setting
       // A token that expires between two runs makes every write look like chance.
       else this.#unstable.set(pairKeyOf(search.scenario), unstable)
-      if (verdict.kind === 'apart' && verdict.isUnauthorized) apart = verdict
+      // A fork has the clock of its test already, and cannot log in again.
+      const mayLogIn = search.scenario.actions[0].image === undefined
+      if (verdict.kind === 'apart' && verdict.isUnauthorized && mayLogIn) apart = verdict
       else if (verdict.kind !== 'unknown' || isFinal) return verdict
       else if (realNow() > endMs) return Object.values(verdicts)[0] ?? verdict
       verdicts[setting] = verdict
     }
-    return apart ?? (verdicts['warm cache'] as PairVerdict)
+    return apart ?? (verdicts['warm cache'] as SearchAttempt)
   }
 
   async checkCrash(scenario: CrashScenario, isThorough: boolean): Promise<CrashVerdict> {

@@ -93,6 +93,20 @@ it('interrupts a call that writes and then checks before its commit', async () =
   expect(races, all).toMatchObject([{ difference: expect.stringContaining('seat: 1 row too many') }])
 })
 
+it('confirms a deleted row that comes back with a new timestamp', async () => {
+  const { races, all } = await hunted(
+    `${POSTS}; alter table post add created timestamptz default now()`,
+    {
+      'DELETE /post': `await q('delete from post where id = 1')`,
+      'PUT /post': withPost(
+        `await q("insert into post (id, title) values (1, 'new') on conflict (id) do update set title = 'new'")`,
+      ),
+    },
+    eachOnNewPost,
+  )
+  expect(races, all).toMatchObject([{ difference: expect.stringContaining('post: 1 row too many') }])
+})
+
 it('interrupts both calls to reach a race in the fallback after a failed insert', async () => {
   const { hunt } = await application('create table member (name text primary key, first text, last text)', {
     routes: {

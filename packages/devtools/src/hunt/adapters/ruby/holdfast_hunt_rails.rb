@@ -48,9 +48,10 @@ module HoldfastHunt
     end
 
     def located(sql)
-      return sql unless run && sql.is_a?(String) && defined?(Rails.root)
-      # The frames outside `outcome` belong to the test.
-      callers = caller_locations.take_while { |one| one.path != __FILE__ || one.base_label != 'outcome' }
+      is_recorded = !run && Thread.current[:holdfast_call] && settings['role'] == 'tests'
+      return sql unless (run || is_recorded) && sql.is_a?(String) && defined?(Rails.root)
+      # The frames outside `outcome` or `record` belong to the test.
+      callers = caller_locations.take_while { |one| one.path != __FILE__ || !%w[outcome record].include?(one.base_label) }
       frames = callers.filter_map do |one|
         file = one.absolute_path.to_s
         is_gem = file.match?(%r{/(gems|vendor_ruby)/})
@@ -58,6 +59,7 @@ module HoldfastHunt
         { file: file, line: one.lineno, column: 1, isOwn: !is_gem, name: one.base_label }
       end
       frames = frames.select.with_index { |one, at| at < MAX_GEM_FRAMES || one[:isOwn] }
+      return sql.tap { ask('frames', frames) } if is_recorded
       "#{sql}\n/*holdfast=#{[JSON.generate(frames)].pack('m0')}*/"
     end
 
