@@ -77,6 +77,23 @@ it('reports the routes that fail if a row is renamed between two reads as one fi
   expect(races.flatMap(({ pair, otherRoutes }) => [...pair, ...otherRoutes])).toHaveLength(4)
 })
 
+it('reports one stale write once, with an id for each column that it loses', async () => {
+  const { races, all } = await hunted(
+    POSTS,
+    {
+      'POST /like': `await q('update post set likes = likes + 1 where id = 1')`,
+      'POST /hide': `await q('update post set is_hidden = true where id = 1')`,
+      'POST /save': withPost(
+        `await q('update post set likes = $1, is_hidden = $2 where id = 1', [post.likes, post.is_hidden])`,
+      ),
+    },
+    eachOnNewPost,
+  )
+  expect(races, all).toMatchObject([
+    { otherRoutes: [expect.any(String)], otherIds: [expect.stringMatching(/^post-save-/)] },
+  ])
+})
+
 it('interrupts a call that writes and then checks before its commit', async () => {
   const { races, all } = await hunted(
     'create table seat (id serial primary key)',
