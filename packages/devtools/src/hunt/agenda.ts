@@ -29,6 +29,9 @@ export interface Job {
 /** A server is not paused. */
 const SERVED: StopCondition = { script: '', operations: [] }
 
+/** If so many examples meet and take other paths, the branches of the conflict probably exclude each other. */
+const NEAR_MISSES = 2
+
 const UNTRIED: ConflictResult = {
   kind: 'untried',
   findings: [],
@@ -129,12 +132,7 @@ export class Agenda {
 
   resultOf(conflict: Conflict): ConflictResult {
     const [jobs, decider] = [this.jobsOf(conflict), this.#deciderOf(conflict)]
-    // No example has sent all statements of the conflict, but one has come as near as the tests allow.
-    const nearest = jobs.find(
-      ({ result, seen }) =>
-        result?.kind === 'clean' &&
-        (conflict.relation !== 'two calls' || seen?.met.includes(conflict.split?.first.table ?? '')),
-    )
+    const [nearest] = this.#nearMissesOf(conflict)
     const failed = ['unknown', 'apart'].flatMap((kind) => jobs.filter(({ result }) => result?.kind === kind))
     const isOpen = this.isOpen(conflict)
     const job = decider ?? (isOpen ? undefined : (nearest ?? failed[0]))
@@ -153,7 +151,19 @@ export class Agenda {
   }
 
   #deciderOf(conflict: Conflict): Job | undefined {
-    return this.#searchedBy.get(conflict.id) ?? this.jobsOf(conflict).find((job) => decides(job, conflict))
+    const decider =
+      this.#searchedBy.get(conflict.id) ?? this.jobsOf(conflict).find((job) => decides(job, conflict))
+    return (
+      decider ??
+      (conflict.relation === 'two calls' ? this.#nearMissesOf(conflict)[NEAR_MISSES - 1] : undefined)
+    )
+  }
+
+  /** Returns the jobs whose calls have worked and met, although they may not have sent the statements of the conflict. */
+  #nearMissesOf(conflict: Conflict): Job[] {
+    const hasMet = ({ seen }: Job) =>
+      conflict.relation !== 'two calls' || seen?.met.includes(conflict.split?.first.table ?? '')
+    return this.jobsOf(conflict).filter((job) => job.result?.kind === 'clean' && hasMet(job))
   }
 }
 

@@ -125,21 +125,21 @@ it('confirms a deleted row that comes back with a new timestamp', async () => {
 })
 
 it('interrupts both calls to reach a race in the fallback after a failed insert', async () => {
-  const { hunt } = await application('create table member (name text primary key, first text, last text)', {
-    routes: {
+  const { races, all } = await hunted(
+    'create table member (name text primary key, first text, last text)',
+    {
       'POST /invite': `await q("insert into member (name) values ('john') on conflict do nothing")
         await q("update member set last = 'Lennon' where name = 'john'")`,
-      'POST /rename': `if ((await q("update member set first = 'John' where name = 'john' returning 1")).length > 0) return
+      'POST /rename': `if ((await q("select * from member where name = 'john'")).length > 0)
+          return void (await q("update member set first = 'John' where name = 'john'"))
         await q("insert into member (name, first) values ('john', 'John')").catch(async () => {
           const [{ last }] = await q("select last from member where name = 'john'")
           await q("update member set first = 'John', last = $1 where name = 'john'", [last])
         })`,
     },
-    client: `await q('delete from member'); await send('POST /invite'); await send('POST /rename')`,
-  })
-  const { err, out, all } = await hunt('--json --no-remedies')
-  expect(JSON.parse(out).races, all).toMatchObject([{ difference: expect.stringContaining('last is null') }])
-  expect(err).toContain('confirmed a race')
+    `await q('delete from member'); await send('POST /invite'); await send('POST /rename')`,
+  )
+  expect(races, all).toMatchObject([{ difference: expect.stringContaining('last is null') }])
 })
 
 it('searches and reports a middleware once, after naming its lines as a suspect', async () => {
