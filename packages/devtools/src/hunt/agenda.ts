@@ -1,13 +1,14 @@
 /** Tracks which conflicts are decided, and which jobs are left. Does no I/O. See `confirm.ts`. */
 import type { ConflictResult } from './cache.ts'
-import type { Relation } from './conflict-names.ts'
-import type { Conflict } from './conflicts.ts'
+import type { Conflict } from './conflicts/conflicts.ts'
+import type { Example } from './conflicts/examples.ts'
+import type { Relation } from './conflicts/names.ts'
 import { crashScenarioOf } from './crash/suspects.ts'
-import type { Example } from './examples.ts'
 import { forkEntries, imagesOf } from './images.ts'
-import type { PairVerdict, Search, StopCondition } from './model.ts'
+import type { PairVerdict, StopCondition } from './model.ts'
 import type { HuntRecording } from './record.ts'
 import { entriesOf } from './scenario.ts'
+import type { Search } from './search/search.ts'
 
 export type Searched = Extract<PairVerdict, { kind: 'searched' }>
 

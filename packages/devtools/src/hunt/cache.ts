@@ -3,7 +3,7 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { kindOf } from './calls.ts'
-import type { Conflict } from './conflicts.ts'
+import type { Conflict } from './conflicts/conflicts.ts'
 import type { HuntFinding } from './finding.ts'
 import { digest, type Gap } from './model.ts'
 

@@ -2,7 +2,7 @@
 import { ANY_TABLE } from '../sql/accesses.ts'
 import type { ConflictResult } from './cache.ts'
 import { grouped } from './calls.ts'
-import { bySuspicion, type Conflict } from './conflicts.ts'
+import { bySuspicion, type Conflict } from './conflicts/conflicts.ts'
 import { idOf } from './identity.ts'
 import type { Gap } from './model.ts'
 

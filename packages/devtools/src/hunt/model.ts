@@ -1,9 +1,8 @@
 /** The values that `holdfast` and the application's processes exchange. See docs/design/0042-hunt-at-the-wire.md. */
 import { createHash } from 'node:crypto'
-import type { RaceFinding, RaceOptions, RaceReport } from '../race/index.ts'
+import type { RaceFinding, RaceReport } from '../race/index.ts'
 import type { Frame, StepStatement } from '../race/scheduler/task.ts'
 import type { DatabaseState } from './database-state.ts'
-import type { Split } from './splits.ts'
 
 /** The environment variable that holds the `AdapterSettings`. */
 export const SETTINGS_VARIABLE = 'HOLDFAST_HUNT'
@@ -163,26 +162,6 @@ export interface CrashScenario extends Omit<HuntScenario, 'actions'> {
   readonly after: DatabaseState | undefined
   /** The tables that hold sessions. */
   readonly sessions: readonly string[]
-}
-
-export interface Search {
-  readonly scenario: HuntScenario
-  readonly options: RaceOptions
-  /**
-   * `splits` runs only the splits. `bodies` also confirms those in which only a body differs. `schedules` goes on
-   * with other schedules, as many as `options` allows.
-   */
-  readonly depth: 'splits' | 'bodies' | 'schedules'
-  /** Returns the id of the conflict that a split of A (0) or B (1) searches. */
-  conflictOf?(task: 0 | 1, split: Split): string
-  /** The conflicts whose splits need not run again. */
-  readonly searched?: ReadonlySet<string> | undefined
-  /** True if an earlier search has confirmed this finding. */
-  isKnown?(finding: RaceFinding): boolean
-  /** The first action must send these statements. This shows that the process runs the recorded code. */
-  readonly expected?: readonly string[] | undefined
-  /** For each action that starts from its own recorded rows, the tables that it must write for a verdict. */
-  readonly contested?: readonly (readonly string[])[]
 }
 
 export interface RemedySearch {

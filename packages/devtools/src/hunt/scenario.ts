@@ -1,10 +1,10 @@
 /** Turns recorded calls into what a search needs: actions, rows, and where to pause the command. Pure. */
 import { EMPTY_CATALOG } from '../sql/catalog.ts'
 import { writtenTables } from './calls.ts'
-import type { ConflictNames } from './conflict-names.ts'
+import type { Example } from './conflicts/examples.ts'
+import type { ConflictNames } from './conflicts/names.ts'
 import { usesIssued } from './credentials.ts'
 import type { DatabaseState } from './database-state.ts'
-import type { Example } from './examples.ts'
 import type { Action, HuntScenario, RecordedCall, StopCondition } from './model.ts'
 import { fits, segmentsOf } from './protocols/requests.ts'
 import type { HuntRecording } from './record.ts'

@@ -16,7 +16,6 @@ import {
 } from 'holdfast/internal'
 import * as v from 'valibot'
 import type { SnapshotRow } from './oracle/outcome.ts'
-import type { RaceFinding } from './report/report.ts'
 import type { StepStatement } from './scheduler/task.ts'
 import { SPIN_MS } from './scheduler/watchdog.ts'
 
@@ -151,8 +150,8 @@ export interface Race {
   readonly guesses?: (orders: readonly (readonly StepStatement[])[]) => readonly (readonly number[])[]
   /** @internal Set by `holdfast hunt`. No other schedules than `guesses` are searched. */
   readonly onlyGuesses?: boolean
-  /** @internal Set by `holdfast hunt`. True for a finding that an earlier search has confirmed. */
-  readonly isKnown?: ((finding: RaceFinding) => boolean) | undefined
+  /** @internal Set by `holdfast hunt`. True for a `RaceFinding` that an earlier search has confirmed. */
+  isKnown?(finding: object): boolean
   /** @internal Set by `holdfast hunt`. Ends the search as soon as the stored rows differ. */
   readonly stopsEarly?: boolean
   /** @internal Set by `holdfast hunt`. A refusal by the database is a finding if it ends in status 500. */

@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs'
 import { expect, it, onTestFinished } from 'vitest'
 import { tempFolder } from '#support/files'
 import { HuntCache } from '../../src/hunt/cache.ts'
-import type { Conflict } from '../../src/hunt/conflicts.ts'
+import type { Conflict } from '../../src/hunt/conflicts/conflicts.ts'
 import { loadSqlParser } from '../../src/sql/parser.ts'
 
 const conflictOf = (call: object) =>

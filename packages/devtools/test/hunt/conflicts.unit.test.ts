@@ -1,6 +1,6 @@
 import { beforeAll, expect, it } from 'vitest'
-import { ConflictNames } from '../../src/hunt/conflict-names.ts'
-import { conflictsOf } from '../../src/hunt/conflicts.ts'
+import { conflictsOf } from '../../src/hunt/conflicts/conflicts.ts'
+import { ConflictNames } from '../../src/hunt/conflicts/names.ts'
 import { labelOf } from '../../src/hunt/label.ts'
 import type { RecordedCall } from '../../src/hunt/model.ts'
 import { EMPTY_CATALOG } from '../../src/sql/catalog.ts'

@@ -1,7 +1,7 @@
 /** Chooses the recorded requests to check for crashes, and what each check needs from the recording. Pure. */
 
 import { grouped, kindOf, pathOf, varied } from '../calls.ts'
-import type { Conflict } from '../conflicts.ts'
+import type { Conflict } from '../conflicts/conflicts.ts'
 import type { DatabaseState } from '../database-state.ts'
 import type { CrashScenario, RecordedCall } from '../model.ts'
 import { actionOf } from '../scenario.ts'

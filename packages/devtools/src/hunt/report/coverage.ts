@@ -1,7 +1,7 @@
 /** Says which of the recorded calls were searched, and why the others were not. Pure. */
 import type { ConflictResult } from '../cache.ts'
 import { grouped, kindOf } from '../calls.ts'
-import type { Conflict } from '../conflicts.ts'
+import type { Conflict } from '../conflicts/conflicts.ts'
 import type { RecordedCall } from '../model.ts'
 
 export interface CallCoverage {

@@ -34,7 +34,6 @@ import {
   type Lane,
   type PairVerdict,
   type RemedySearch,
-  type Search,
   type StopCondition,
   type UsedDatabase,
 } from '../model.ts'
@@ -46,6 +45,7 @@ import { POLLER_MS } from './copy.ts'
 import type { CrashVerdict } from './crash-check.ts'
 import { ForkedTests } from './forks.ts'
 import { Lanes } from './lanes.ts'
+import type { Search } from './search.ts'
 import { Searcher, type Server } from './searcher.ts'
 
 export interface Host {

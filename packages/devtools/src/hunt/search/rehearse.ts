@@ -13,9 +13,10 @@ import type { SqlCatalog } from '../../sql/catalog.ts'
 import { literalsOf, shapeOf } from '../../sql/format.ts'
 import { writtenTables } from '../calls.ts'
 import type { DatabaseState } from '../database-state.ts'
-import { type Action, digest, type HuntScenario, type PairVerdict, type Search } from '../model.ts'
+import { type Action, digest, type HuntScenario, type PairVerdict } from '../model.ts'
 import { tablesMet } from '../uses.ts'
 import type { WriteLog } from '../write-log.ts'
+import type { Search } from './search.ts'
 
 export const STALL_MS = 10_000
 const UNAUTHORIZED = 401

@@ -9,11 +9,11 @@ import { Noise, type Snapshot } from '../../race/oracle/noise.ts'
 import type { StepStatement } from '../../race/scheduler/task.ts'
 import { writesRows } from '../../sql/analyze.ts'
 import { shapesOf } from '../calls.ts'
+import { type Split, splitsOf } from '../conflicts/splits.ts'
 import type { DatabaseState } from '../database-state.ts'
-import type { Search } from '../model.ts'
-import { type Split, splitsOf } from '../splits.ts'
 import { usesOf } from '../uses.ts'
 import type { PairRun, RunPair } from './rehearse.ts'
+import type { Search } from './search.ts'
 
 /** The task that takes each of the first steps. The last of them then runs to its end. */
 export type Schedule = readonly number[]

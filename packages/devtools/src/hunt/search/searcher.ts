@@ -35,7 +35,6 @@ import {
   ONE_PROCESS,
   type PairVerdict,
   type RemedySearch,
-  type Search,
 } from '../model.ts'
 import type { Response } from '../protocols/send.ts'
 import { connectTo, storeOf } from '../proxy/upstream.ts'
@@ -57,6 +56,7 @@ import {
   withRuns,
 } from './rehearse.ts'
 import { type Schedule, screen, splitSchedulesOf } from './screen.ts'
+import type { Search } from './search.ts'
 import { RESPONSE, unstablePlaces, withoutPlaces } from './unstable.ts'
 
 /** A running copy of the application. */
@@ -375,7 +375,10 @@ export class Searcher {
       seconds: Math.max(1, (endMs - realNow()) / 1_000),
     })
     const onlyGuesses = search.depth !== 'schedules'
-    const found = await exploreOnce({ ...race, guesses: () => guesses, onlyGuesses, isKnown }, options)
+    const found = await exploreOnce(
+      { ...race, guesses: () => guesses, onlyGuesses, ...(isKnown && { isKnown }) },
+      options,
+    )
     const report = withHarmlessRemovals(found.report, scenario)
     const { finding, coverage } = report
     if (finding?.anomaly === 'state outlives setup')

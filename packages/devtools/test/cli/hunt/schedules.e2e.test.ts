@@ -1,6 +1,7 @@
 /** Tests which schedules the first pass of `holdfast hunt` runs, how many, and what it tells the user meanwhile. */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { expect, it } from 'vitest'
+import type { RunCounts } from '../../../src/hunt/confirm.ts'
 import type { HuntFinding } from '../../../src/hunt/finding.ts'
 import { application, BANK } from './project.ts'
 
@@ -16,11 +17,17 @@ const eachOnNewPost = `for (const route of Object.keys(routes)) {
   await send(route)
 }`
 
+interface Report {
+  readonly races: readonly HuntFinding[]
+  readonly runs: RunCounts
+  readonly suspects: readonly unknown[]
+  readonly notSearched: readonly unknown[]
+}
+
 async function hunted(schema: string, routes: Record<string, string>, client: string) {
   const { hunt } = await application(schema, { routes, client })
   const { out, ...result } = await hunt('--json --no-remedies')
-  const report = JSON.parse(out)
-  return { ...result, ...report, races: report.races as HuntFinding[] }
+  return { ...result, ...(JSON.parse(out) as Report) }
 }
 
 it('finishes five routes on one table with few runs', async () => {

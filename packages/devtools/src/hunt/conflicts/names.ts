@@ -4,11 +4,11 @@
  * Different code can send the same SQL, so a statement belongs to its route. There are two exceptions. Call stacks can
  * show that two routes run the same code. Without them, a statement that many routes send is taken for a middleware's.
  */
-import type { Frame } from '../race/scheduler/task.ts'
-import { grouped, kindOf } from './calls.ts'
-import { digest, type RecordedCall } from './model.ts'
+import type { Frame } from '../../race/scheduler/task.ts'
+import { grouped, kindOf } from '../calls.ts'
+import { digest, type RecordedCall } from '../model.ts'
+import { type Use, usesOf } from '../uses.ts'
 import type { Split } from './splits.ts'
-import { type Use, usesOf } from './uses.ts'
 
 /** How the two calls of an example are related. The same statements can race in one relation, and not in another. */
 export type Relation = 'twice' | 'last of a series' | 'other user' | 'two calls' | 'refusal' | 'crash'

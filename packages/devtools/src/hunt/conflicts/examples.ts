@@ -1,10 +1,10 @@
 /** Chooses the recorded calls with which a conflict is searched. Pure. */
 import { isDeepStrictEqual } from 'node:util'
-import { grouped, pathOf } from './calls.ts'
-import { userOf, withCredentialsOf } from './credentials.ts'
-import type { RecordedCall } from './model.ts'
-import { moved, withTokensOf } from './move.ts'
-import { conflicts, type Use, usesOf } from './uses.ts'
+import { grouped, pathOf } from '../calls.ts'
+import { userOf, withCredentialsOf } from '../credentials.ts'
+import type { RecordedCall } from '../model.ts'
+import { moved, withTokensOf } from '../move.ts'
+import { conflicts, type Use, usesOf } from '../uses.ts'
 
 /** Two calls to interleave. The search starts from the rows that were recorded before the first call. */
 export type Example = readonly [RecordedCall, RecordedCall]

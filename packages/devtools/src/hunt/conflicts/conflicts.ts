@@ -8,10 +8,11 @@
  *
  * @see Warszawski, Bailis 2017, ACIDRain: Concurrency-Related Attacks on Database-Backed Web Applications
  */
-import { mayTouchSameRow } from '../sql/accesses.ts'
-import { statementsOf } from '../sql/analyze.ts'
-import { grouped, pathOf, varied } from './calls.ts'
-import type { ConflictNames, Relation } from './conflict-names.ts'
+import { mayTouchSameRow } from '../../sql/accesses.ts'
+import { statementsOf } from '../../sql/analyze.ts'
+import { grouped, pathOf, varied } from '../calls.ts'
+import { digest, type RecordedCall } from '../model.ts'
+import { onAnyRow, type Use, usesOf } from '../uses.ts'
 import {
   type Branch,
   branchesOf,
@@ -23,9 +24,8 @@ import {
   refusalsOf,
   withOtherUser,
 } from './examples.ts'
-import { digest, type RecordedCall } from './model.ts'
+import type { ConflictNames, Relation } from './names.ts'
 import { type Split, splitsOf } from './splits.ts'
-import { onAnyRow, type Use, usesOf } from './uses.ts'
 
 /** What a conflict looks like, the most suspicious first. */
 export const SUSPICIONS = [

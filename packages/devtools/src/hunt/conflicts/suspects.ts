@@ -1,12 +1,12 @@
 /** Names the routes that write on the strength of an unlocked read. Needs only the recording, and proves nothing. Pure. */
 import { relative } from 'node:path'
-import { StepLocations } from '../race/report/source-location.ts'
-import type { Step } from '../race/scheduler/task.ts'
-import { isBookkeeping, mayTouchSameRow } from '../sql/accesses.ts'
-import { grouped } from './calls.ts'
+import { StepLocations } from '../../race/report/source-location.ts'
+import type { Step } from '../../race/scheduler/task.ts'
+import { isBookkeeping, mayTouchSameRow } from '../../sql/accesses.ts'
+import { grouped } from '../calls.ts'
+import type { RecordedCall } from '../model.ts'
+import { type Use, usesOf } from '../uses.ts'
 import { branchesOf } from './examples.ts'
-import type { RecordedCall } from './model.ts'
-import { type Use, usesOf } from './uses.ts'
 
 export interface Suspect {
   readonly routes: readonly string[]

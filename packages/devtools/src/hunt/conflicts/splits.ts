@@ -7,7 +7,7 @@
  *
  * @see Ketsman, Koch, Neven, Vansummeren 2020, Deciding Robustness for Lower SQL Isolation Levels
  */
-import { conflicts, type Use } from './uses.ts'
+import { conflicts, type Use } from '../uses.ts'
 
 export interface Split {
   /** The use that the rival can make stale, or can see too early. */
