@@ -13,6 +13,8 @@ export type Row = Readonly<Record<string, string | null | undefined>>
 export interface Use extends StepAccess {
   /** Names the statement by its table and columns. Values, and the columns that a read returns, are left out. */
   readonly statement: string
+  /** The columns of `keys`, which `onAnyRow` keeps. */
+  readonly searched: readonly string[]
   readonly writes: boolean
   readonly inserts: boolean
   /** True if the statement only joins this table, as the parent of another. */
@@ -52,6 +54,7 @@ function analyzed({ statements, state }: Call): Use[] {
     return {
       ...access,
       statement: nameOf(access),
+      searched: [...keys.keys()],
       writes: isWrite(access),
       inserts: kind === 'insert',
       isJoinedParent:

@@ -119,6 +119,14 @@ it.each([undefined, () => 7])('has the same conflicts for a middleware in 5 rout
   expect(predict(routes(5, lineOf))).toHaveLength(2)
 })
 
+it('searches a shared lookup once for each write that may need the deleted row', () => {
+  const writers = ['a', 'b', 'c', 'd'].map((table) =>
+    call(`/${table}`, [READ, 'select from tag', `insert into ${table} (t_id) values ($1)`]),
+  )
+  const interrupted = predict([...writers, call('/delete', ['delete from t where id = $1'])])
+  expect(interrupted.map(({ pair }) => pair[0]).sort()).toEqual(writers.map(({ name }) => name))
+})
+
 it('searches each route that sends a common statement from its own line', () => {
   const interrupted = predict(routes(20, (route) => route)).map(({ pair }) => pair[0])
   expect(new Set(interrupted).size).toBe(20)

@@ -16,6 +16,8 @@ export interface Split {
   readonly next: Use
   /** The rival's use that conflicts with `first`. */
   readonly rival: Use
+  /** If the rival deletes the row or changes its key, the next write of the call. It may fail without that row. */
+  readonly orphan?: Use | undefined
   /** How many statements the call sends before the rival runs. */
   readonly steps: number
 }
@@ -33,8 +35,12 @@ export function splitsOf(own: readonly Use[], theirs: readonly Use[]): Split[] {
       const later = own.filter((use) => use.step > first.step && (isContested(use) || mayViolate(use)))
       // A plain read sees a write only after its commit, and a locked row is free only then.
       const afterCommit = first.locks ? later.find(({ unit }) => unit !== first.unit) : undefined
+      const removes = rival.kind === 'delete' || rival.sets?.some((column) => first.searched.includes(column))
+      const orphan = removes ? own.find((use) => use.writes && use.step > first.step) : undefined
       const nexts = new Set([first.locks && !rival.locks ? undefined : later[0], afterCommit])
-      const splits = [...nexts].flatMap((next) => (next ? { first, next, rival, steps: next.step } : []))
+      const splits = [...nexts].flatMap((next) =>
+        next ? { first, next, rival, orphan, steps: next.step } : [],
+      )
       // A call that writes and then checks is interrupted before its commit.
       const unseen = own.findLast(
         (use) => use.writes && use.unit === first.unit && use.step <= first.step && isContested(use),
