@@ -91,7 +91,7 @@ it.each(storeKinds)('runs each example on %s', async (kind) => {
   const { id } = await sync.start(hf, { tenant: 't', id: 'a' })
   expect([(await sync.start(hf, { tenant: 't', id: 'a' })).isNew, await jobs.stateOf(id)]).toEqual([
     false,
-    'scheduled',
+    'queued',
   ])
   expect(await printedAfter(0)).toEqual(['synced a'])
   expect((await jobs.syncsOf('t/a')).items).toMatchObject([{ id, state: 'completed' }])

@@ -1,7 +1,8 @@
 /** An operator can end a saga from every state, with no deploy and no help from the services that it calls. */
-import { advance } from 'holdfast/testing'
+
 import { defineSagaReplies, type SagaContext } from 'holdfast'
 import { type ActionRequest, createAdmin, type SagaAction } from 'holdfast/admin'
+import { advance } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
 import { storeKinds } from '#support/stores'
 import { until } from '#support/wait'

@@ -70,7 +70,7 @@ describe.each(SETUPS)('a killed worker on $name', ({ kind, isKysely }) => {
       })
     await world.startWorker(world.answers, world.replies)
     expect(await killed.exited).toMatchObject({ signal: 'SIGKILL' })
-    expect(await handle.state()).toMatch(/^(waiting|queued)$/)
+    expect(await handle.state()).toBe('running')
     await endLeases(hf, { owner: 'child' })
     await world.startWorker(ask)
     expect(await handle.result()).toBe(42)
