@@ -42,10 +42,8 @@ export async function createAccount({ hf }: Bank): Promise<void> {
 }
 
 export async function balanceOf({ hf }: Bank): Promise<number> {
-  const [row] = await hf.transaction((tx) =>
-    tx.query<{ balance: number }>(`select balance from ${TABLE} where id = 1`),
-  )
-  return row?.balance ?? Number.NaN
+  const [row] = await hf.transaction((tx) => tx.query(`select balance from ${TABLE} where id = 1`))
+  return Number(row?.balance)
 }
 
 export async function removeAccount({ hf }: Bank): Promise<void> {

@@ -1,7 +1,10 @@
 /** Nine ways to add 1 to a balance. They differ only in how they isolate concurrent requests. */
 import { sql } from 'holdfast'
 import { lockRows, mergeVersioned } from 'holdfast/lock'
+import * as v from 'valibot'
 import { type Bank, type RawAccount, TABLE } from './bank.ts'
+
+const Account = v.object({ balance: v.number() })
 
 export interface Client {
   readonly bank: Bank
@@ -70,7 +73,7 @@ export const ways: readonly Way[] = [
     keeps: always,
     async deposit({ bank }) {
       await bank.hf.transaction(async (tx) => {
-        const [row] = await lockRows<{ balance: number }>(bank.hf, tx, TABLE, { id: 1 })
+        const [row] = await lockRows(bank.hf, tx, TABLE, { id: 1 }, { schema: Account })
         const balance = await newBalance(row?.balance as number)
         await tx.execute(sql`update ${account} set balance = ${balance} where id = 1`)
       }, RETRY_LIMITS)
@@ -81,12 +84,12 @@ export const ways: readonly Way[] = [
     title: 'version column, with retry',
     keeps: always,
     async deposit({ bank }) {
-      await mergeVersioned<{ balance: number }>(
+      await mergeVersioned(
         bank.hf,
         TABLE,
         { id: 1 },
         async (row) => ({ balance: await newBalance(row.balance) }),
-        { retry: { maxAttempts: 1000 } },
+        { schema: Account, retry: { maxAttempts: 1000 } },
       )
     },
   },
@@ -97,7 +100,7 @@ export const ways: readonly Way[] = [
     async deposit({ bank }) {
       await bank.hf.transaction(
         async (tx) => {
-          const [row] = await tx.query<{ balance: number }>(sql`select balance from ${account} where id = 1`)
+          const [row] = await tx.query(sql`select balance from ${account} where id = 1`)
           const balance = await newBalance(row?.balance as number)
           await tx.execute(sql`update ${account} set balance = ${balance} where id = 1`)
         },

@@ -35,7 +35,7 @@ declare global {
   const race: Race
 
   const Order: Schema<Order>, Charge: Schema<{ cents: number }>, Scan: Schema<{ sku: string }>
-  const order: Order, user: Order, input: object, form: { version: bigint }, error: unknown
+  const order: Order, user: Order, input: object, form: { version: string }, error: unknown
   const id: string, key: string, url: string, secretKey: bigint
   const message: { value: Buffer; offset: string }, partition: number
   const app: Express, request: Request, pool: Pool

@@ -27,6 +27,8 @@ const fn = must(() => {}, 'a function')
 const text = (right: string): Argument => must(right, 'a text')
 const HF = must(hf)
 const TX = must(tx)
+/** A text in its place is the name of the table. */
+const OPTIONAL_TX = must(tx, 'left out', 'a text')
 const STAMP = { wallMs: 1, logical: 0, replica: 'a' }
 const VECTOR = new Map([['a', 1]])
 const REPORT = { name: 'r', tasks: ['a', 'b'], ok: true }
@@ -131,8 +133,8 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     lockRows: [HF, TX], // methods.db.test.ts tries the options in a real transaction
     mergeFields: [must({ base: {}, mine: {}, theirs: {} }), options()],
     mergeVersioned: [HF, must('t'), must({ id: 1 }), fn, options()],
-    readVersioned: [HF, TX, must('t'), must({ id: 1 }), options()],
-    updateVersioned: [HF, TX, must('t'), must({ id: 1 }), must(1n), must({ a: 1 }), options()],
+    readVersioned: [HF, OPTIONAL_TX, must('t'), must({ id: 1 }), options()],
+    updateVersioned: [HF, OPTIONAL_TX, must('t'), must({ id: 1 }), must(1n), must({ a: 1 }), options()],
   },
   'holdfast/replica': {
     createReplica: [HF, required(REPLICA)],

@@ -4,8 +4,8 @@ import { followGuide, type Guide } from './follow-guide.ts'
 const GUIDES: readonly Guide[] = [
   // In the order of docs/README.md.
   { page: 'recipes', packages: ['libsql', 'zod'] },
-  { page: 'row-locks', packages: ['pg'] },
-  { page: 'versioned-updates', packages: ['libsql'] },
+  { page: 'row-locks', packages: ['pg', 'zod'] },
+  { page: 'versioned-updates', packages: ['libsql', 'zod'] },
   { page: 'retries', packages: ['libsql'] },
   { page: 'start-from-sql', packages: ['pg'] },
   { page: 'operate-sagas', packages: ['libsql'] },

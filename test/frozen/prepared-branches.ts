@@ -11,7 +11,7 @@ import { OPTIONS, openTransfers } from './shop.ts'
 export async function pauseTransfers(url: string): Promise<() => Promise<string>> {
   const [hf, bank] = [holdfast(url, OPTIONS), holdfast(url, OPTIONS)]
   const { twoPhase, transfer } = openTransfers(hf, bank)
-  const select = (text: string) => hf.transaction((tx) => tx.query<Record<string, string>>(text))
+  const select = (text: string) => hf.transaction((tx) => tx.query(text) as Promise<Record<string, string>[]>)
   await transfer('finished')
   await twoPhase.recover()
 

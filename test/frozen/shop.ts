@@ -109,7 +109,7 @@ export function openShop(hf: Holdfast<OwnTransaction>, callOut: (what: string, k
       members: ['berlin', 'paris'],
       collections: { cart: defineCollection<string>({ merge: 'multi-value' }) },
     }),
-    effects: () => hf.transaction((tx) => tx.query<{ what: string; detail: string }>('select * from effect')),
+    effects: () => hf.transaction((tx) => tx.query('select * from effect')),
   }
 }
 

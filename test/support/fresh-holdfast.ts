@@ -21,7 +21,7 @@ export async function freshHoldfast(kind: StoreKind, options?: HoldfastOptions):
   return {
     hf,
     url,
-    query: (statement) => hf.transaction((tx) => tx.query(statement)),
+    query: (statement) => hf.transaction((tx) => tx.query(statement) as Promise<never[]>),
     async [Symbol.asyncDispose]() {
       await hf.close()
       await database?.drop()

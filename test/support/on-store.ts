@@ -15,7 +15,7 @@ import type { Broker } from '../../packages/holdfast/src/messaging/broker/broker
 import type { Background } from '../../packages/holdfast/src/primitives/worker/background.ts'
 import type { ReplicationOptions } from '../../packages/holdfast/src/replication/replica/replication-options.ts'
 import type { RunningReplica } from '../../packages/holdfast/src/replication/replica/running.ts'
-import type { Row, Store, Transaction } from '../../packages/holdfast/src/store/store.ts'
+import type { Store, Transaction } from '../../packages/holdfast/src/store/store.ts'
 import { backgroundRecovery } from '../../packages/holdfast/src/workflows/two-phase/background-recovery.ts'
 import type {
   CoordinatorOptions,
@@ -41,12 +41,13 @@ type Rest<F> = F extends (hf: never, tx: never, ...rest: infer R) => unknown ? R
 
 export const fence = (tx: Transaction, ...rest: Rest<typeof fenceOf>) => fenceOf(hfOn(tx.store), tx, ...rest)
 
-export const readVersioned = <R extends object = Row>(
-  tx: Transaction,
-  ...rest: Rest<typeof rows.readVersioned>
-) => rows.readVersioned<R>(hfOn(tx.store), tx, ...rest)
+export const readVersioned = (tx: Transaction, ...rest: WithoutTx<typeof rows.readVersioned<undefined>>) =>
+  rows.readVersioned(hfOn(tx.store), tx, ...rest)
 
-export const updateVersioned = (tx: Transaction, ...rest: Rest<typeof rows.updateVersioned>) =>
+/** The arguments of a function's last overload that follow `hf`. */
+type WithoutTx<F> = F extends (hf: never, ...rest: infer R) => unknown ? R : never
+
+export const updateVersioned = (tx: Transaction, ...rest: WithoutTx<typeof rows.updateVersioned>) =>
   rows.updateVersioned(hfOn(tx.store), tx, ...rest)
 
 /** Starts the background part of a definition without a worker. */

@@ -35,12 +35,12 @@ export async function refund(
   orderId: string,
   readBalance: ReadBalance = lockBalance,
 ): Promise<boolean> {
-  const [charged] = await tx.query<{ account: string; amount_cents: number }>(
+  const [charged] = await tx.query(
     sql`select account, amount_cents from ledger where order_id = ${orderId} and kind = 'charge'`,
   )
   if (charged === undefined) return false
-  const balance = await readBalance(tx, charged.account)
-  await book(tx, charged.account, orderId, 'refund', -Number(charged.amount_cents), balance)
+  const balance = await readBalance(tx, String(charged.account))
+  await book(tx, String(charged.account), orderId, 'refund', -Number(charged.amount_cents), balance)
   return true
 }
 

@@ -1,20 +1,22 @@
 import { type OwnTransaction, sql } from 'holdfast'
+import * as v from 'valibot'
 import type { Hf } from '../shared/open-holdfast.ts'
+import { Int8 } from '../shared/schema.ts'
 import { readMenu, tryUpdateMenu } from './menu.ts'
 import type { Order } from './orders.ts'
 
-export interface Ticket {
-  /** `pg` returns int8 columns as text. */
-  readonly id: number | string
-  readonly order_id: string
-  readonly dish: string
-  readonly quantity: number
-  readonly price_cents: number
-  readonly menu_version: number
-  readonly state: string
+export const Ticket = v.object({
+  id: Int8,
+  order_id: v.string(),
+  dish: v.string(),
+  quantity: v.number(),
+  price_cents: v.number(),
+  menu_version: Int8,
+  state: v.string(),
   /** The address of the saga step that waits for the reply. Null outside the saga flow. */
-  readonly asked_by: string | null
-}
+  asked_by: v.nullable(v.string()),
+})
+export type Ticket = v.InferOutput<typeof Ticket>
 
 export type KitchenAnswer = 'accepted' | 'sold-out' | 'price-changed'
 
@@ -55,7 +57,7 @@ export async function decideTicket(
   seenPortions: number,
   checks: TicketChecks,
 ): Promise<KitchenAnswer | undefined> {
-  const [current] = await tx.lockRows<Ticket>('ticket', { id: ticket.id })
+  const [current] = await tx.lockRows('ticket', { id: ticket.id }, { schema: Ticket })
   if (current?.state !== 'new') return undefined
   const answer = await trySell(tx, ticket, seenPortions, checks)
   await tx.execute(sql`update ticket set state = ${answer}, at_ms = ${Date.now()} where id = ${ticket.id}`)
@@ -78,7 +80,7 @@ async function trySell(
 
 /** Returns the portions of an order to stock. The result is false if the order has no accepted ticket. */
 export async function returnPortions(tx: OwnTransaction, orderId: string): Promise<boolean> {
-  const [ticket] = await tx.lockRows<Ticket>('ticket', { order_id: orderId, state: 'accepted' })
+  const [ticket] = await tx.lockRows('ticket', { order_id: orderId, state: 'accepted' }, { schema: Ticket })
   if (ticket === undefined) return false
   const left = await lockPortions(tx, ticket.dish)
   await tx.execute(sql`update dish set portions_left = ${left + ticket.quantity} where id = ${ticket.dish}`)
@@ -106,7 +108,7 @@ async function lockPortions(tx: OwnTransaction, dish: string): Promise<number> {
  */
 async function sellAtSeenPrice(hf: Hf, tx: OwnTransaction, ticket: Ticket): Promise<boolean> {
   const { dish, order_id, price_cents } = ticket
-  let version = BigInt(ticket.menu_version)
+  let version = String(ticket.menu_version)
   while (!(await tryUpdateMenu(hf, tx, dish, version, { last_order: order_id }))) {
     const menu = await readMenu(hf, tx, dish)
     if (menu.priceCents !== price_cents) return false

@@ -1,20 +1,19 @@
 import { type OwnTransaction, sql } from 'holdfast'
-import { readVersioned, updateVersioned } from 'holdfast/lock'
+import { readVersioned, updateVersioned, type Version } from 'holdfast/lock'
+import * as v from 'valibot'
 import type { Hf } from '../shared/open-holdfast.ts'
 
-interface MenuRow {
-  readonly price_cents: number
-}
+const MenuRow = v.object({ price_cents: v.number() })
 
 /** Returns the price of a dish and the version of its row. Sales and price changes increment the version. */
 export async function readMenu(
   hf: Hf,
   tx: OwnTransaction,
   dish: string,
-): Promise<{ priceCents: number; version: bigint }> {
-  const menu = await readVersioned<MenuRow>(hf, tx, 'menu', { dish })
+): Promise<{ priceCents: number; version: Version }> {
+  const menu = await readVersioned(hf, tx, 'menu', { dish }, { schema: MenuRow })
   if (menu === undefined) throw new Error(`${dish} is not on the menu`)
-  return { priceCents: menu.row.price_cents, version: menu.version as bigint }
+  return { priceCents: menu.row.price_cents, version: menu.version }
 }
 
 /** Updates the menu row if it still has `version`. Otherwise writes nothing and returns false. */
@@ -22,7 +21,7 @@ export async function tryUpdateMenu(
   hf: Hf,
   tx: OwnTransaction,
   dish: string,
-  version: bigint,
+  version: Version,
   changes: { readonly price_cents: number } | { readonly last_order: string },
 ): Promise<boolean> {
   try {

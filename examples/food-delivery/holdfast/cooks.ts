@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type OwnTransaction, type Sql, sql } from 'holdfast'
-import { selectStock, type Ticket } from '../business/kitchen.ts'
+import * as v from 'valibot'
+import { selectStock, Ticket } from '../business/kitchen.ts'
 import { kitchenMs } from '../shared/domain.ts'
 import type { Hf } from '../shared/open-holdfast.ts'
 
@@ -19,19 +20,16 @@ const RETRY_MS = 50
  * a crash. If the outcome of a commit is unknown, the next poll shows whether the ticket is still new.
  */
 export function startCooks(hf: Hf, decide: Decide) {
-  const read = <Row extends object>(statement: Sql) =>
-    hf.transaction((tx) => tx.query<Row>(statement), { readOnly: true })
-  const inFlight = new Set<number | string>()
+  const read = (statement: Sql) => hf.transaction((tx) => tx.query(statement), { readOnly: true })
+  const inFlight = new Set<number>()
   let stopped = false
   let again = false
   let polling: Promise<void> | undefined
 
   async function takeTickets(): Promise<void> {
     if (stopped || inFlight.size >= COOKS) return
-    const tickets = await read<Ticket>(
-      sql`select * from ticket where state = 'new' order by id limit ${2 * COOKS}`,
-    )
-    for (const ticket of tickets) {
+    const tickets = await read(sql`select * from ticket where state = 'new' order by id limit ${2 * COOKS}`)
+    for (const ticket of v.parse(v.array(Ticket), tickets)) {
       if (inFlight.size >= COOKS || inFlight.has(ticket.id)) continue
       inFlight.add(ticket.id)
       cook(ticket)
@@ -44,7 +42,7 @@ export function startCooks(hf: Hf, decide: Decide) {
   }
 
   async function cook(ticket: Ticket): Promise<void> {
-    const [stock] = await read<{ portions_left: number }>(selectStock(ticket.dish))
+    const [stock] = await read(selectStock(ticket.dish))
     await sleep(kitchenMs(ticket.order_id))
     await hf.transaction((tx) => decide(tx, ticket, Number(stock?.portions_left)))
   }
@@ -70,9 +68,7 @@ export function startCooks(hf: Hf, decide: Decide) {
   return {
     wake,
     inFlight: async (): Promise<number> => {
-      const [row] = await read<{ waiting: number }>(
-        sql`select count(*) as waiting from ticket where state = 'new'`,
-      )
+      const [row] = await read(sql`select count(*) as waiting from ticket where state = 'new'`)
       return Number(row?.waiting)
     },
     stop: async (): Promise<void> => {

@@ -7,10 +7,7 @@ import type { Hf } from '../shared/open-holdfast.ts'
 export function menuRoutes(hf: Hf): Routes {
   return {
     async 'GET /menu'() {
-      const rows = await hf.transaction(
-        (tx) => tx.query<{ dish: string; price_cents: number; version: string }>(sql`select * from menu`),
-        { readOnly: true },
-      )
+      const rows = await hf.transaction((tx) => tx.query(sql`select * from menu`), { readOnly: true })
       const menu = rows.map((row) => ({
         dish: row.dish,
         priceCents: row.price_cents,

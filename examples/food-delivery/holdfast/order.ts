@@ -1,18 +1,20 @@
 import { type OwnTransaction, sql } from 'holdfast'
+import * as v from 'valibot'
 import { endOrder } from '../business/orders.ts'
 import type { AnswerEvent } from '../shared/domain.ts'
 import type { HoldfastService } from './context.ts'
 import { orderRoutes } from './order-routes.ts'
 import { defineTopics, QUICK_RETRY } from './topics.ts'
 
-interface OrderRow {
-  readonly id: string
-  readonly status: string
-  readonly payment: string | null
-  readonly kitchen: string | null
-  readonly refunded: number
-  readonly returned: number
-}
+const OrderRow = v.object({
+  id: v.string(),
+  status: v.string(),
+  payment: v.nullable(v.string()),
+  kitchen: v.nullable(v.string()),
+  refunded: v.number(),
+  returned: v.number(),
+})
+type OrderRow = v.InferOutput<typeof OrderRow>
 
 /** The order service: accepts orders and tracks them until they are delivered or cancelled. */
 export const order: HoldfastService = (hf, without) => {
@@ -37,7 +39,7 @@ export const order: HoldfastService = (hf, without) => {
   }
 
   async function applyAnswer(tx: OwnTransaction, kind: AnswerEvent['kind'], orderId: string): Promise<void> {
-    const [before] = await tx.lockRows<OrderRow>('orders', { id: orderId })
+    const [before] = await tx.lockRows('orders', { id: orderId }, { schema: OrderRow })
     if (before === undefined) return
     const row = withAnswer(before, kind)
     await tx.execute(

@@ -24,8 +24,6 @@ export const payment: HoldfastService = (hf, without) => {
 }
 
 const readBalanceUnlocked: ReadBalance = async (tx, account) => {
-  const [row] = await tx.query<{ balance_cents: number }>(
-    sql`select balance_cents from account where id = ${account}`,
-  )
+  const [row] = await tx.query(sql`select balance_cents from account where id = ${account}`)
   return Number(row?.balance_cents)
 }

@@ -45,14 +45,11 @@ export async function logOperation(
 }
 
 export async function dump(site: SiteName, hf: Hf, local: LocalSite): Promise<SiteDump> {
-  const rows = await hf.transaction(
-    (tx) => tx.query<Omit<Entry, 'site' | 'saw'> & { saw: string }>('select * from demo_entry'),
-    { readOnly: true },
-  )
+  const rows = await hf.transaction((tx) => tx.query('select * from demo_entry'), { readOnly: true })
   return {
     site,
     readings: await local.readings(),
-    entries: rows.map((row) => ({ ...row, site, saw: JSON.parse(row.saw) as string[] })),
+    entries: rows.map((row) => ({ ...row, site, saw: JSON.parse(String(row.saw)) }) as Entry),
     inConflicts: await local.inConflicts(),
   }
 }

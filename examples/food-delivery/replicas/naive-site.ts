@@ -7,7 +7,7 @@ import { type CollectionName, type Operation, SITES } from './operations.ts'
 
 const TOPIC = 'rows'
 
-interface NaiveRow {
+type NaiveRow = {
   readonly collection: CollectionName
   readonly key: string
   readonly version: string
@@ -35,7 +35,7 @@ export async function startNaiveSite({ site, hf, broker }: SiteParts): Promise<L
     async operate(operation) {
       const row = await hf.transaction(async (tx) => {
         const { collection, key, kind, id } = operation
-        const [old] = await tx.query<NaiveRow>(sql`select * from naive_row where key = ${key}`)
+        const [old] = (await tx.query(sql`select * from naive_row where key = ${key}`)) as NaiveRow[]
         const next = {
           collection,
           key,
@@ -52,7 +52,7 @@ export async function startNaiveSite({ site, hf, broker }: SiteParts): Promise<L
       return { confirmed: false, staleMs: null }
     },
     async readings() {
-      const rows = await hf.transaction((tx) => tx.query<NaiveRow>('select * from naive_row'), {
+      const rows = await hf.transaction((tx) => tx.query('select * from naive_row') as Promise<NaiveRow[]>, {
         readOnly: true,
       })
       return rows.map(({ collection, key, version, total }) => ({

@@ -12,7 +12,7 @@ export const order: SagaService = (hf, faults) => {
     routes: orderRoutes(hf, (tx, placed) => placeOrder.start(tx, placed, { id: placed.orderId })),
     async inFlight() {
       const waiting = sql`select count(*) as waiting from orders where ended_at_ms is null`
-      const [row] = await hf.transaction((tx) => tx.query<{ waiting: number }>(waiting), { readOnly: true })
+      const [row] = await hf.transaction((tx) => tx.query(waiting), { readOnly: true })
       return Number(row?.waiting)
     },
   }

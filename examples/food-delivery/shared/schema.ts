@@ -1,3 +1,4 @@
+import * as v from 'valibot'
 import type { ServiceName } from './domain.ts'
 
 /**
@@ -44,6 +45,9 @@ const TABLES: Readonly<Record<ServiceName, readonly string[]>> = {
     'create table tracking (order_id text primary key, says text not null, at_ms bigint not null)',
   ],
 }
+
+/** A `bigint` column. `pg` returns it as text, and SQLite as a number. */
+export const Int8 = v.pipe(v.union([v.string(), v.number(), v.bigint()]), v.transform(Number))
 
 const SERIAL = {
   sqlite: 'integer primary key autoincrement',

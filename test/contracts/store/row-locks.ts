@@ -34,7 +34,7 @@ export function describeRowLocks({ describe, it, expect }: TestKit, fixture: Sto
 
     it('returns the matching rows', async () => {
       await put(fixture.store, 'a', 5)
-      const rows = await fixture.store.transaction((tx) => tx.lockRows<{ id: string }>('item', { id: 'a' }))
+      const rows = await fixture.store.transaction((tx) => tx.lockRows('item', { id: 'a' }))
       expect(rows.map((row) => row.id)).toEqual(['a'])
       expect(await fixture.store.transaction((tx) => tx.lockRows('item', { id: 'none' }))).toEqual([])
       expect(

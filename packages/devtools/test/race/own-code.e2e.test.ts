@@ -106,8 +106,8 @@ const guarantees: Record<string, Guarantee> = {
     tasks: (store) => {
       const add = (by: number) => () =>
         store.transaction(async (tx) => {
-          const [row] = await tx.lockRows<{ balance: number }>('account', { id: 'a' })
-          await tx.execute(sql`update account set balance = ${(row?.balance ?? 0) + by} where id = ${'a'}`)
+          const [row] = await tx.lockRows('account', { id: 'a' })
+          await tx.execute(sql`update account set balance = ${Number(row?.balance) + by} where id = ${'a'}`)
         })
       return { alice: add(10), bob: add(20) }
     },
@@ -117,11 +117,9 @@ const guarantees: Record<string, Guarantee> = {
   'a versioned update loses nothing': {
     tasks: (store) => {
       const add = (by: number) => async () => {
-        const read = await store.transaction((tx) =>
-          readVersioned<{ balance: number }>(tx, 'account', { id: 'a' }),
-        )
+        const read = await store.transaction((tx) => readVersioned(tx, 'account', { id: 'a' }))
         if (read === undefined) throw new Error('no account')
-        const balance = read.row.balance + by
+        const balance = Number(read.row.balance) + by
         await store.transaction((tx) =>
           updateVersioned(tx, 'account', { id: 'a' }, read.version, { balance }),
         )

@@ -80,8 +80,8 @@ describe('withdraw', () => {
     const hf = holdfast(pool)
     const locked = (amount: number) => () =>
       hf.transaction(async (tx) => {
-        const [row] = await lockRows<{ balance: number }>(hf, tx, 'account', { id: 'a' })
-        const left = (row?.balance ?? 0) - amount
+        const [row] = await lockRows(hf, tx, 'account', { id: 'a' })
+        const left = Number(row?.balance ?? 0) - amount
         if (left < 0) throw new Error('not enough money')
         await tx.query("update account set balance = $1 where id = 'a'", [left])
       })

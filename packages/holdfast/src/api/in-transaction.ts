@@ -3,7 +3,7 @@ import type { AnyTransaction, Transaction } from '../store/store.ts'
 import { runSteps, type Steps } from '../store/transaction/steps.ts'
 import { type AnyHoldfast, internalsOf } from './internals.ts'
 
-type Options = Pick<CallOptions, 'hasCallback' | 'mayLackTables'>
+type Options = Pick<CallOptions, 'hasCallback' | 'mayLackTables' | 'mayRunAlone'>
 
 /**
  * Runs a function of the engines in the application's transaction `tx`.

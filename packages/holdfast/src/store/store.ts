@@ -7,6 +7,7 @@
 import type { ContextCarrier } from '../core/context/carrier.ts'
 import type { Clock } from '../core/time/clock.ts'
 import type { RetryOptions } from '../core/validation/retry-option.ts'
+import type { Row, RowOf, RowOptions, RowSchema } from './row-schema.ts'
 import type { Dialect, Isolation, LockStrength, LockWait } from './sql/dialect.ts'
 import type { Sql, SqlValue } from './sql/sql.ts'
 
@@ -112,12 +113,12 @@ export interface Store extends AsyncDisposable {
   close(): Promise<void>
 }
 
-export type Row = Record<string, unknown>
+export type { Row }
 
 /** A row filter: the required value of each column, or an SQL condition. */
 export type Where = Readonly<Record<string, SqlValue>> | Sql
 
-export interface LockRowsOptions {
+export interface LockRowsOptions<Schema extends RowSchema = RowSchema> extends RowOptions<Schema> {
   /** The strength of the row lock. Default `update`. */
   readonly strength?: LockStrength | undefined
   /** The behavior if a row is already locked. The default, `block`, waits until the transaction times out. */
@@ -138,10 +139,10 @@ interface TransactionStatements {
 
   /**
    * Runs one statement and returns its rows. In a string, use the database's placeholders (`$1` or `?`). The
-   * `sql` tag generates them for you.
+   * `sql` tag generates them for you. The values of a row are `unknown`: convert them, or parse the row with a schema.
    * @throws HoldfastError (see docs/reference/errors.md), with the driver's error as its `cause`
    */
-  query<R extends object = Row>(statement: Sql | string, values?: readonly SqlValue[]): Promise<R[]>
+  query(statement: Sql | string, values?: readonly SqlValue[]): Promise<Row[]>
 
   /** Runs one statement and returns the number of changed rows. */
   execute(statement: Sql | string, values?: readonly SqlValue[]): Promise<number>
@@ -151,14 +152,21 @@ interface TransactionStatements {
    *
    * `waitTimeoutMs` limits the total wait, not the wait for each row.
    * @throws ROW_LOCKED with `nowait`; LOCK_TIMEOUT with `waitTimeoutMs`; UNSUPPORTED if the database lacks an
-   * option
+   * option; PAYLOAD_INVALID if a row does not fit `schema`
    */
-  lockRows<R extends object = Row>(table: string, where: Where, options?: LockRowsOptions): Promise<R[]>
+  lockRows<Schema extends RowSchema = undefined>(
+    table: string,
+    where: Where,
+    options?: LockRowsOptions<Schema>,
+  ): Promise<RowOf<Schema>[]>
 }
 
 /** The members of every transaction, whether Holdfast began it or joined it. */
 export interface TransactionBase extends TransactionStatements {
   readonly store: Store
+
+  /** The engines know the rows of their own statements. */
+  query<R extends object = Row>(statement: Sql | string, values?: readonly SqlValue[]): Promise<R[]>
 
   /**
    * Batches writes: just before COMMIT, `flush` is called once with all items that were queued for it.
@@ -194,6 +202,7 @@ export interface OwnTransaction extends TransactionStatements {
 /** A transaction that Holdfast has begun, with the members that only the engines use. */
 export interface BegunTransaction extends OwnTransaction, TransactionBase {
   readonly joined: false
+  query: TransactionBase['query']
   transaction<T>(work: (tx: BegunTransaction) => Promise<T>): Promise<T>
 }
 

@@ -16,6 +16,7 @@ import { createMetrics } from 'holdfast/prometheus'
 import { createReplica, defineCollection } from 'holdfast/replica'
 import { createTwoPhase } from 'holdfast/two-phase'
 import { beforeAll, describe, expect, it } from 'vitest'
+import { z } from 'zod'
 import { type FreshHoldfast, freshHoldfast } from '#support/fresh-holdfast'
 
 let main: FreshHoldfast
@@ -119,30 +120,30 @@ describe('rows', () => {
     expect(await file.query('select tags from event')).toEqual([{ tags: '[]' }])
   })
 
+  const LIKES = { schema: z.object({ likes: z.number() }) }
+
   it('loses no merge if its result is the base of the next update', async () => {
     const { hf, query } = main
     await query('create table dish (id integer primary key, likes integer, version integer default 1)')
     await query('insert into dish (id, likes) values (1, 0)')
     const like = ({ likes }: { likes: number }) => ({ likes: likes + 1 })
-    const { row, version } = await mergeVersioned(hf, 'dish', { id: 1 }, like)
+    const { row, version } = await mergeVersioned(hf, 'dish', { id: 1 }, like, LIKES)
     await hf.transaction((tx) => updateVersioned(hf, tx, 'dish', { id: 1 }, version, like(row)))
     expect(await query('select likes from dish')).toEqual([{ likes: 2 }])
     const moved = await mergeVersioned(hf, 'dish', { id: 1 }, () => ({ id: 2 }))
-    expect(moved).toMatchObject({ row: { id: 2 }, version: 4n })
+    expect(moved).toMatchObject({ row: { id: 2 }, version: '4' })
   })
 
   it('loses no increment with row locks or with merges', async () => {
     const { hf } = main
-    type Likes = { likes: number }
     const locked = () =>
       hf.transaction(async (tx) => {
-        const [row] = await lockRows<Likes>(hf, tx, 'event', { id: 7 })
-        await tx.execute(sql`update event set likes = ${(row as Likes).likes + 1} where id = 7`)
+        const [row] = await lockRows(hf, tx, 'event', { id: 7 }, LIKES)
+        await tx.execute(sql`update event set likes = ${(row?.likes ?? 0) + 1} where id = 7`)
       })
-    const merged = () => mergeVersioned<Likes>(hf, 'event', { id: 8 }, ({ likes }) => ({ likes: likes + 1 }))
+    const merged = () => mergeVersioned(hf, 'event', { id: 8 }, ({ likes }) => ({ likes: likes + 1 }), LIKES)
     await Promise.all([1, 2, 3, 4].flatMap(() => [locked(), merged()]))
-    for (const id of [7, 8])
-      expect((await hf.transaction((tx) => readVersioned<Likes>(hf, tx, 'event', { id })))?.row.likes).toBe(4)
+    for (const id of [7, 8]) expect((await readVersioned(hf, 'event', { id }))?.row.likes).toBe(4)
   })
 })
 

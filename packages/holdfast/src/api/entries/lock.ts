@@ -16,8 +16,15 @@ export type {
   TryAcquireOptions,
 } from '../../concurrency/lock/locks.ts'
 export { type MergeOptions, mergeFields } from '../../concurrency/optimistic/merge.ts'
-export type { Changes, Version, Versioned, VersionOptions } from '../../concurrency/optimistic/version.ts'
+export type {
+  Changes,
+  GivenVersion,
+  Version,
+  Versioned,
+  VersionOptions,
+} from '../../concurrency/optimistic/version.ts'
 export type { FencedLock, FenceOptions } from '../../primitives/fence/fence.ts'
+export type { RowOf, RowOptions, RowSchema } from '../../store/row-schema.ts'
 export type { LockRowsOptions } from '../../store/store.ts'
 export {
   type CreateLocksOptions,

@@ -1,6 +1,6 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { type Check, checkArguments, show } from '../../core/validation/arguments.ts'
-import { asVersion, type Version } from './version.ts'
+import { asVersion, type GivenVersion, type Version } from './version.ts'
 
 /** A parsed `If-Match` or `If-None-Match` header. */
 export type IfMatch =
@@ -19,10 +19,10 @@ const CODING_SUFFIX = /(?:(?:--?|;)(?:gzip|br|brotli|deflate|zstd|compress)){1,3
  * Returns the ETag of a version, for example `"42"`. A timestamp is percent-encoded.
  * @example
  * ```ts
- * const etag = toEtag(42n) // '"42"'
+ * const etag = toEtag('42') // '"42"'
  * ```
  */
-export function toEtag(given: Version | number): string {
+export function toEtag(given: GivenVersion): string {
   const version = asVersion(given)
   checkArguments('toEtag', isVersion(version))
   return `"${tagOf(version)}"`
@@ -73,10 +73,10 @@ export function parseIfMatch(header: string | undefined): IfMatch {
  * the row's version.
  * @example
  * ```ts
- * const status = fulfilsIfMatch(parseIfMatch('"41", "42"'), 42n) ? 200 : 412
+ * const status = fulfilsIfMatch(parseIfMatch('"41", "42"'), '42') ? 200 : 412
  * ```
  */
-export function fulfilsIfMatch(condition: IfMatch, given: Version | number | undefined): boolean {
+export function fulfilsIfMatch(condition: IfMatch, given: GivenVersion | undefined): boolean {
   const version = given === undefined ? given : asVersion(given)
   checkArguments(
     'fulfilsIfMatch',
@@ -95,18 +95,12 @@ export function fulfilsIfMatch(condition: IfMatch, given: Version | number | und
 }
 
 function isVersion(version: unknown): Check {
-  return (
-    typeof version === 'bigint' ||
-    typeof version === 'string' ||
-    `version must be an integer or a string, got ${show(version)}`
-  )
+  return typeof version === 'string' || `version must be an integer or a string, got ${show(version)}`
 }
 
 /** Encodes a version for an ETag. Escapes a hyphen that would look like a proxy's suffix, such as `-gzip`. */
 function tagOf(version: Version): string {
-  return typeof version === 'bigint'
-    ? version.toString()
-    : encodeURIComponent(inUtc(version)).replace(/-(?=[a-z]*$)/i, '%2D')
+  return encodeURIComponent(inUtc(version)).replace(/-(?=[a-z]*$)/i, '%2D')
 }
 
 /**

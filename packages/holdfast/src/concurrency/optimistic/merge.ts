@@ -10,9 +10,11 @@ import {
   resolveOptions,
 } from '../../core/validation/option-schemas.ts'
 import { type RetryOptions, retryOption } from '../../core/validation/retry-option.ts'
+import { type RowOf, type RowOptions, type RowSchema, rowSchema } from '../../store/row-schema.ts'
 import type { SqlValue } from '../../store/sql/sql.ts'
 import type { Row, Store, Transaction } from '../../store/store.ts'
 import { runSteps } from '../../store/transaction/steps.ts'
+import { writeChecked } from '../../store/transaction/write-checked.ts'
 import {
   type Changes,
   checkRow,
@@ -93,7 +95,9 @@ function fieldOf(row: object, column: string): unknown {
   return column in Object.prototype && !Object.hasOwn(row, column) ? undefined : (row as Row)[column]
 }
 
-export interface MergeOptions extends VersionOptions {
+export interface MergeOptions<Schema extends RowSchema = RowSchema>
+  extends VersionOptions,
+    RowOptions<Schema> {
   /** Default: 10 attempts, with random delays that grow from about 2 ms to 100 ms. */
   readonly retry?: Partial<RetryOptions>
   /** Aborts the attempts. Default: none. */
@@ -107,20 +111,24 @@ const Options = v.object({
     attemptsLimit: 1_000,
   }),
   signal: v.optional(abortSignal),
-  tx: v.optional(v.unknown()), // checked when the call joins it
-} satisfies EntriesOf<MergeOptions & { tx: unknown }>)
+  schema: rowSchema,
+} satisfies EntriesOf<MergeOptions>)
+
+/** Returns the new values by column name. `attempt` starts at 1. */
+export type Merge<R> = (current: R, attempt: number) => Changes | undefined | Promise<Changes | undefined>
 
 /** If `on` is a store, each attempt has its own transaction. If it is a transaction, all attempts run in it. */
-export async function mergeVersioned<R extends object = Row>(
+export async function mergeVersioned<Schema extends RowSchema = undefined>(
   on: Store | Transaction,
   table: string,
   key: Key,
-  merge: (current: R, attempt: number) => Changes | undefined | Promise<Changes | undefined>,
-  options: MergeOptions = {},
-): Promise<Versioned<R>> {
+  merge: Merge<RowOf<Schema>>,
+  options: MergeOptions<Schema> = {},
+): Promise<Versioned<RowOf<Schema>>> {
   checkArguments('mergeVersioned', isFunction('merge', merge))
   checkRow('mergeVersioned', table, key)
-  const { retry, signal, tx: _, ...versionOptions } = resolveOptions('mergeVersioned', Options, options)
+  const { retry, signal, column, kind } = resolveOptions('mergeVersioned', Options, options)
+  const readOptions = { column, kind, schema: options.schema as Schema }
   const { clock } = 'store' in on ? on.store : on
   const stop = signal ?? ('signal' in on ? on.signal : undefined)
   for (let attempt = 1; ; attempt++) {
@@ -135,13 +143,14 @@ export async function mergeVersioned<R extends object = Row>(
     }
   }
 
-  async function mergeOnce(tx: Transaction, attempt: number): Promise<Versioned<R>> {
-    const current = await runSteps(readRow<R>(tx, table, key, versionOptions))
+  async function mergeOnce(tx: Transaction, attempt: number): Promise<Versioned<RowOf<Schema>>> {
+    const current = await runSteps(readRow(tx, table, key, readOptions))
     if (current === undefined) throw new HoldfastError('ROW_NOT_FOUND', { table })
     const changes = await merge(current.row, attempt)
     if (changes === undefined || Object.keys(changes).length === 0) return current
-    await runSteps(updateRow(tx, table, key, current.version, changes, versionOptions))
+    const update = updateRow(tx, table, key, current.version, changes, { column, kind })
     // Old values with the new version would let the caller overwrite this update without a conflict.
-    return (await runSteps(readRow<R>(tx, table, keyAfter(key, changes), versionOptions))) ?? current
+    const readAgain = () => readRow(tx, table, keyAfter(key, changes), readOptions)
+    return (await runSteps(writeChecked(tx, update, readAgain))) ?? current
   }
 }

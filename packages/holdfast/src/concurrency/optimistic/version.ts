@@ -8,26 +8,33 @@
 
 import * as v from 'valibot'
 import { HoldfastError } from '../../core/errors/errors.ts'
-import { checkArguments, isName, isObject } from '../../core/validation/arguments.ts'
+import { checkArguments, isName, isObject, show } from '../../core/validation/arguments.ts'
 import { type EntriesOf, oneOf, resolveOptions, storedName } from '../../core/validation/option-schemas.ts'
+import { checkedRow, type RowOf, type RowOptions, type RowSchema, rowSchema } from '../../store/row-schema.ts'
 import { type Sql, type SqlValue, sql } from '../../store/sql/sql.ts'
 import { equalTo } from '../../store/sql/where.ts'
 import type { Row, Transaction } from '../../store/store.ts'
-import { query, type Steps } from '../../store/transaction/steps.ts'
+import { query, type Steps, wait } from '../../store/transaction/steps.ts'
 import { writeChecked } from '../../store/transaction/write-checked.ts'
 import { invalidColumn, queryColumn, tableOf, type VersionColumn, versionSql, versionText } from './column.ts'
 import { columnValues } from './column-values.ts'
 
-/** A row's version: a `bigint` for a counter column, or the database's text for a timestamp column. */
-export type Version = bigint | string
+/**
+ * A row's version as text: the digits of a counter, or the database's text for a timestamp. It survives JSON, a form and a
+ * URL unchanged.
+ */
+export type Version = string
+
+/** A `Version`, or a counter as an ORM returns it. */
+export type GivenVersion = Version | number | bigint
 
 export type Key = Readonly<Record<string, SqlValue>>
 /** New values by column name. An object needs a `json` or `jsonb` column. */
 export type Changes = Readonly<Record<string, SqlValue | object>>
 
-/** Accepts the number in which most ORMs return a version. Returns other values unchanged. */
-export function asVersion(version: Version | number): Version {
-  return Number.isSafeInteger(version) ? BigInt(version) : (version as Version)
+/** Converts an integer to its text. Returns other values unchanged, for the caller to refuse. */
+export function asVersion(version: GivenVersion): Version {
+  return typeof version === 'bigint' || Number.isSafeInteger(version) ? String(version) : (version as Version)
 }
 
 export interface VersionOptions {
@@ -48,20 +55,21 @@ export const versionEntries = {
 } satisfies EntriesOf<VersionOptions>
 
 const Options = v.object(versionEntries)
+const ReadOptions = v.object({ ...versionEntries, schema: rowSchema })
 
-export interface Versioned<R extends object = Row> {
+export interface Versioned<R = Row> {
   readonly row: R
   readonly version: Version
 }
 
-export function* readRow<R extends object = Row>(
+export function* readRow<Schema extends RowSchema>(
   tx: Transaction,
   table: string,
   key: Key,
-  options: VersionOptions = {},
-): Steps<Versioned<R> | undefined> {
+  options: VersionOptions & RowOptions<Schema> = {},
+): Steps<Versioned<RowOf<Schema>> | undefined> {
   checkRow('readVersioned', table, key)
-  const at = { table, ...resolveOptions('readVersioned', Options, options) }
+  const at = { table, ...resolveOptions('readVersioned', ReadOptions, options) }
   const text = at.kind === 'counter' ? sql`` : sql`, ${versionText(tx, at)} as ${sql.ident(TEXT)}`
   const row = onlyRow(
     at,
@@ -70,7 +78,7 @@ export function* readRow<R extends object = Row>(
   if (row === undefined) return undefined
   const version = toVersion(at, row[at.kind === 'counter' ? at.column : TEXT])
   delete row[TEXT]
-  return { row: row as R, version }
+  return { row: yield* wait(checkedRow(table, options.schema, row)), version }
 }
 
 export function* updateRow(
@@ -86,7 +94,11 @@ export function* updateRow(
   const at = { table, ...resolveOptions('updateVersioned', Options, options) }
   checkUpdate(at, key, expected, changes)
 
-  const { next, isExpected, isGreater, isOvertaken, trigger } = yield* versionSql(tx, at, expected)
+  const { next, isExpected, isGreater, isOvertaken, trigger } = yield* versionSql(
+    tx,
+    at,
+    at.kind === 'counter' ? BigInt(expected) : expected,
+  )
   const text = versionText(tx, at)
   const versionAnd = (condition: Sql) =>
     sql`${text} as version, case when ${condition} then 'yes' end as matches`
@@ -150,9 +162,8 @@ function* compare(tx: Transaction, at: VersionColumn, key: Key, columns: Sql): S
 function toVersion(at: VersionColumn, value: unknown): Version {
   if (at.kind === 'timestamp' && typeof value === 'string') return value
   if (at.kind === 'counter') {
-    if (typeof value === 'bigint') return value
-    if (typeof value === 'string' && /^-?\d+$/.test(value)) return BigInt(value)
-    if (Number.isSafeInteger(value)) return BigInt(value as number)
+    const version = asVersion(value as GivenVersion)
+    if (isCounter(version)) return version
     if (Number.isInteger(value)) {
       throw new HoldfastError('UNSUPPORTED', {
         reason: `the driver rounded the version of "${at.table}" to a number; remove its type parser for bigint (int8)`,
@@ -162,13 +173,17 @@ function toVersion(at: VersionColumn, value: unknown): Version {
   throw invalidColumn(at, value === undefined ? 'the column does not exist' : `its value is not a ${at.kind}`)
 }
 
+function isCounter(version: unknown): boolean {
+  return typeof version === 'string' && /^-?\d+$/.test(version)
+}
+
 function checkUpdate({ column, kind }: VersionColumn, key: Key, expected: Version, changes: Changes): void {
-  const wanted = kind === 'counter' ? 'bigint' : 'string'
-  const got = typeof expected
   checkArguments(
     'updateVersioned',
-    got === wanted ||
-      `expected must be a ${wanted} for a ${kind} column (use the version from readVersioned), got ${got}`,
+    (kind === 'counter'
+      ? isCounter(expected)
+      : typeof expected === 'string' && expected !== '' && !isCounter(expected)) ||
+      `expected must be the version of a ${kind} column, as readVersioned returns it, got ${show(expected)}`,
     Object.keys(changes).length > 0 || 'changes is empty',
     !Object.hasOwn(changes, column) || `changes must not contain the version column "${column}"`,
     !Object.hasOwn(key, column) || `key must not contain the version column "${column}"`,

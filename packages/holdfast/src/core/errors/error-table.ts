@@ -238,8 +238,8 @@ const versionErrors = {
     outcome: 'not-applied',
     message: (d: {
       readonly table: string
-      readonly expected: bigint | string
-      readonly actual: bigint | string | undefined
+      readonly expected: string
+      readonly actual: string | undefined
     }) =>
       d.actual === undefined
         ? `the row of "${d.table}" with version ${d.expected} no longer exists`

@@ -1,5 +1,5 @@
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
-import { show } from '../../core/validation/arguments.ts'
+import { checkArguments, show } from '../../core/validation/arguments.ts'
 import { INTERNALS } from '../../core/validation/private-keys.ts'
 import { borrowedClients, type ClientOwner } from '../engine/borrowed-client.ts'
 import type { Membership } from '../engine/engine.ts'
@@ -10,6 +10,7 @@ import type { OwnScope } from '../transaction/own-scope.ts'
 import { checkSchemaVersion } from '../transaction/schema-check.ts'
 import { Scope } from '../transaction/scope.ts'
 import { runSteps, type Steps } from '../transaction/steps.ts'
+import { refuseNesting } from './application-tx.ts'
 import { engineOf } from './engine-of.ts'
 import type { DetectedTransaction } from './link.ts'
 import { enterGate } from './membership.ts'
@@ -27,6 +28,8 @@ export interface CallOptions {
   readonly queues?: boolean
   /** True if the function uses none of Holdfast's tables. */
   readonly mayLackTables?: boolean
+  /** True if `hf` may stand in for `tx`. The function then runs in a transaction of its own. */
+  readonly mayRunAlone?: boolean
 }
 
 type Body<Tx, T> = (tx: Tx) => T | Promise<T>
@@ -54,6 +57,7 @@ export function callIn<T>(
     if (engineOf(given.store) !== engineOf(store)) return Promise.reject(foreignTransaction(subject))
     return (async () => body(given))()
   }
+  if (options.mayRunAlone && isHoldfast(given)) return runAlone(given, options, work)
   const { library } = engineOf(store)
   if (library === undefined || Object(given) !== given)
     return Promise.reject(unknownTransaction(subject, store, given))
@@ -75,6 +79,45 @@ export function callIn<T>(
   // If the library has a savepoint open, run the call inside that savepoint. Delayed writes are an exception:
   // they stay in the outer transaction's queue to preserve their order.
   return owner.track(borrowed.hasSavepoint && !options.queues ? join : () => body(owner), true)
+}
+
+/** The result of `holdfast(db)`, as far as the store knows it. */
+interface HasStore {
+  readonly [INTERNALS]: { readonly store: Store }
+}
+
+export function isHoldfast(given: unknown): given is HasStore {
+  return (given as Partial<HasStore> | null | undefined)?.[INTERNALS]?.store !== undefined
+}
+
+/** @throws CONFIG_INVALID if `hf` has another store, or if the callback of a transaction makes the call */
+export function checkAlone(subject: string, store: Store, hf: HasStore): void {
+  checkArguments(
+    subject,
+    hf[INTERNALS].store === store || 'pass the result of holdfast(db) to which this call belongs',
+  )
+  refuseNesting(subject, store)
+}
+
+async function runAlone<T>(
+  hf: HasStore,
+  { subject, store, mayLackTables }: CallOptions,
+  work: Body<Transaction, T>,
+): Promise<T> {
+  checkAlone(subject, store, hf)
+  return store.transaction(async (tx) => work(tx), { isolation: 'read-committed', mayLackTables })
+}
+
+/**
+ * Splits the arguments of a call that may omit `tx`, and whose next argument is a name. An undefined `tx` stays in
+ * place and is refused, because its caller has expected a transaction.
+ */
+export function splitTx<Rest extends unknown[]>(
+  store: Store,
+  given: readonly unknown[],
+): [tx: AnyTransaction, ...Rest] {
+  const isOmitted = given.length === 0 || typeof given[0] === 'string'
+  return (isOmitted ? [{ [INTERNALS]: { store } }, ...given] : given) as [AnyTransaction, ...Rest]
 }
 
 /**

@@ -9,6 +9,7 @@ import {
   valueThat,
 } from '../../core/validation/option-schemas.ts'
 import type { RowLockRequest } from '../engine/engine.ts'
+import { rowSchema } from '../row-schema.ts'
 import { Sql, sql } from '../sql/sql.ts'
 import { equalTo } from '../sql/where.ts'
 import type { LockRowsOptions, Where } from '../store.ts'
@@ -33,6 +34,7 @@ const Options = v.object({
   wait: v.optional(waitOption, 'block'),
   orderBy: v.optional(columns),
   limit: v.optional(count(1, Number.MAX_SAFE_INTEGER)),
+  schema: rowSchema,
 } satisfies EntriesOf<LockRowsOptions>)
 
 /** Validates the arguments of `lockRows` and converts them for the engine. @throws CONFIG_INVALID */

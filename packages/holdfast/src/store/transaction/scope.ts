@@ -1,6 +1,7 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import type { Statement, Statements } from '../engine/engine.ts'
 import { finished, StatementPromise, unwrap } from '../engine/statement-promise.ts'
+import { checkedRow, type RowOf, type RowSchema } from '../row-schema.ts'
 import type { Sql, SqlValue } from '../sql/sql.ts'
 import type { Flush, LockRowsOptions, Row, Store, Transaction, TransactionBase, Where } from '../store.ts'
 import { lockRequest } from './lock-request.ts'
@@ -59,10 +60,17 @@ export abstract class Scope implements TransactionBase {
     )
   }
 
-  lockRows<R extends object = Row>(table: string, where: Where, options: LockRowsOptions = {}): Promise<R[]> {
+  lockRows<Schema extends RowSchema = undefined>(
+    table: string,
+    where: Where,
+    options: LockRowsOptions<Schema> = {},
+  ): Promise<RowOf<Schema>[]> {
     return this.#start(
-      () => this.#statements.lockRows(lockRequest(table, where, options)),
-      (rows) => rows as R[],
+      () =>
+        this.#statements
+          .lockRows(lockRequest(table, where, options))
+          .then((rows) => Promise.all(rows.map(async (row) => checkedRow(table, options.schema, row)))),
+      (rows) => rows as RowOf<Schema>[],
     )
   }
 

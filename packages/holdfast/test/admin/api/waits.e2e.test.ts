@@ -131,7 +131,7 @@ it('names the session that holds a row lock, and ends only that session', async 
   const admin = createAdmin(hf)
   const blocker = { application: 'forgotten-console', state: 'idle in transaction', waiters: 1 }
   await expect.poll(async () => (await admin.now()).blockers, { interval: 200 }).toMatchObject([blocker])
-  const [own] = await hf.transaction((tx) => tx.query<{ id: string }>('select pg_backend_pid()::text as id'))
+  const [own] = await hf.transaction((tx) => tx.query('select pg_backend_pid()::text as id'))
   const { id } = (await admin.blockers())[0] as { id: string }
   const { ids } = await admin.run({ action: 'sessions.end', filter: { ids: [own?.id as string, id] } }, ANN)
   expect(ids).toEqual([id])

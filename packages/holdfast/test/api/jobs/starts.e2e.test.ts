@@ -292,7 +292,7 @@ it('runs a debounced job while overlapping transactions keep its key locked', as
     }),
   )
   expect(last).toBeLessThan(100)
-  const [page] = await hf.transaction((tx) => tx.query<{ change: number }>('select change from page'))
+  const [page] = await hf.transaction((tx) => tx.query('select change from page'))
   await until(() => runs.at(-1) === page?.change)
 })
 

@@ -31,10 +31,8 @@ export function openShop(url: string, options: HoldfastOptions = {}) {
   onTestFinished(() => hf.close())
   const orders = hf.topic('orders', { events: { placed: Order, cancelled: Order }, key: (order) => order.id })
   const effects = async (): Promise<string[]> => {
-    const rows = await hf.transaction((tx) =>
-      tx.query<{ what: string }>('select what from effect order by at'),
-    )
-    return rows.map((row) => row.what)
+    const rows = await hf.transaction((tx) => tx.query('select what from effect order by at'))
+    return rows.map((row) => String(row.what))
   }
   return { url, hf, orders, effects }
 }

@@ -128,7 +128,7 @@ describe.each(inThisRun(storeKinds))('debounce on %s', (kind) => {
         until(
           async () => {
             const n = await hf.transaction(async (tx) => {
-              const [page] = await tx.query<{ n: number }>('update page set n = n + 1 returning n')
+              const [page] = await tx.query('update page set n = n + 1 returning n')
               for (const name of ['a', 'b']) await index.start(tx, `${name}${page?.n}`)
               return Number(page?.n)
             })

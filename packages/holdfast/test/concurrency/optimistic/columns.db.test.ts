@@ -7,7 +7,7 @@ import { readVersioned, updateVersioned } from '#support/on-store'
 import { openSqlite } from '#support/sqlite'
 import type { StoreAt } from '#support/store-at'
 import { freshStore, type StoreKind } from '#support/stores'
-import type { Version } from '../../../src/concurrency/optimistic/version.ts'
+import type { GivenVersion, Version } from '../../../src/concurrency/optimistic/version.ts'
 import type { Store } from '../../../src/store/store.ts'
 
 let opened: Record<StoreKind, StoreAt>
@@ -25,6 +25,8 @@ beforeAll(async () => {
 afterAll(() => Promise.all(Object.values(opened).map((one) => one[Symbol.asyncDispose]())))
 
 const KEY = { id: 1 }
+/** The only number that these tests pass as a timestamp. */
+const SECONDS = '1600000000'
 let tables = 0
 
 /** Creates a table with one row, then runs `statements` with `$T` replaced by the table's name. */
@@ -37,14 +39,14 @@ async function tableWith(database: StoreKind, column: string, ...statements: str
     ...statements,
   ])
     await store.execute(text.replaceAll('$T', table))
-  const update = (tx: Parameters<typeof updateVersioned>[0], expected: Version) =>
+  const update = (tx: Parameters<typeof updateVersioned>[0], expected: GivenVersion) =>
     updateVersioned(
       tx,
       table,
       KEY,
       expected,
       { body: 'new' },
-      { kind: typeof expected === 'bigint' ? 'counter' : 'timestamp' },
+      { kind: /^\d+$/.test(String(expected)) && expected !== SECONDS ? 'counter' : 'timestamp' },
     )
   return { store, table, update }
 }
@@ -105,7 +107,7 @@ const INSTANT = '2020-01-01 00:00:00'
 const SECOND_ROW = "insert into $T (id, body) values (1, 'old')"
 const RENAMED = 'alter table $T rename column version to other'
 
-it.each<[StoreKind, string, Version, string, ...string[]]>([
+it.each<[StoreKind, string, GivenVersion, string, ...string[]]>([
   ['postgres', 'a date', '2020-01-01', "date default '2020-01-01'"],
   ['postgres', 'infinity', 'infinity', "timestamptz default 'infinity'"],
   ['postgres', 'a float', 1n, 'real default 1'],
@@ -130,7 +132,7 @@ it.each<[StoreKind, string, Version, string, ...string[]]>([
     trigger('instead of', 'update $T_base set body = new.body, version = new.version; return new'),
   ],
   ['sqlite', 'a date', '2020-01-01', "text default '2020-01-01'"],
-  ['sqlite', 'seconds since 1970', '1600000000', 'integer default 1600000000'],
+  ['sqlite', 'seconds since 1970', SECONDS, `integer default ${SECONDS}`],
   ['sqlite', 'a float', 1n, 'real default 1'],
   ['sqlite', 'an overflow', 2n ** 63n - 1n, 'integer default 9223372036854775807'],
   ['sqlite', 'a missing column', 1n, 'integer', RENAMED],

@@ -36,7 +36,7 @@ async function answer<Tx extends object>(
   const key = { id: decodeURIComponent(id) }
 
   if (request.method === 'GET') {
-    const dish = await hf.transaction((tx) => readVersioned<Dish>(hf, tx, 'dish', key), { readOnly: true })
+    const dish = await readVersioned(hf, 'dish', key)
     if (dish === undefined) return send(response, 404, { error: 'NOT_FOUND' })
     const { name, price } = dish.row
     return send(response, 200, { name, price }, toEtag(dish.version))
@@ -47,7 +47,7 @@ async function answer<Tx extends object>(
   if (condition.kind === 'absent') return send(response, 428, { error: 'IF_MATCH_REQUIRED' })
   const { name, price } = await readDish(request)
   const version = await hf.transaction(async (tx) => {
-    const current = await readVersioned<Dish>(hf, tx, 'dish', key)
+    const current = await readVersioned(hf, tx, 'dish', key)
     if (current === undefined || !fulfilsIfMatch(condition, current.version)) return undefined
     // If another PUT has committed since the read, this throws VERSION_CONFLICT, which also becomes status
     // 412.

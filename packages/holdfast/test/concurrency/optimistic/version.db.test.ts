@@ -55,8 +55,7 @@ describe.each(stores)('versioned updates on %s', (_name, open, timestamp) => {
     await store.execute(`insert into dish (id, name, price) values ('a', 'soup', 5)`)
   })
   const key = { id: 'a' }
-  const read = () =>
-    store.transaction((tx) => readVersioned<{ name: string; price: number }>(tx, 'dish', key))
+  const read = () => store.transaction((tx) => readVersioned(tx, 'dish', key))
   const codeOf = (promise: Promise<unknown>) =>
     promise.then(
       () => 'fulfilled',
@@ -65,17 +64,17 @@ describe.each(stores)('versioned updates on %s', (_name, open, timestamp) => {
 
   it('rejects a second update of the same version and reports the current version', async () => {
     const first = await read()
-    expect(first).toMatchObject({ version: 1n, row: { name: 'soup', price: 5 } })
-    expect(await store.transaction((tx) => updateVersioned(tx, 'dish', key, 1n, { price: 6 }))).toBe(2n)
+    expect(first).toMatchObject({ version: '1', row: { name: 'soup', price: 5 } })
+    expect(await store.transaction((tx) => updateVersioned(tx, 'dish', key, 1n, { price: 6 }))).toBe('2')
     const error = await store
       .transaction((tx) => updateVersioned(tx, 'dish', key, 1n, { price: 7 }))
       .catch((e) => e)
     expect(error).toMatchObject({
       code: 'VERSION_CONFLICT',
-      details: { expected: 1n, actual: 2n },
+      details: { expected: '1', actual: '2' },
       outcome: 'not-applied',
     })
-    expect(await read()).toMatchObject({ version: 2n, row: { price: 6 } })
+    expect(await read()).toMatchObject({ version: '2', row: { price: 6 } })
   })
 
   it('reports a conflict when updating a missing row, and undefined when reading it', async () => {
@@ -95,9 +94,9 @@ describe.each(stores)('versioned updates on %s', (_name, open, timestamp) => {
   it('preserves versions above 2^53', async () => {
     const big = 2n ** 53n + 1n
     await store.execute(sql`update dish set version = ${big}`)
-    expect(await read()).toMatchObject({ version: big })
+    expect(await read()).toMatchObject({ version: String(big) })
     await store.transaction((tx) => updateVersioned(tx, 'dish', key, big, { price: 6 }))
-    expect(await read()).toMatchObject({ version: big + 1n })
+    expect(await read()).toMatchObject({ version: String(big + 1n) })
     expect(await codeOf(store.transaction((tx) => updateVersioned(tx, 'dish', key, big, { price: 7 })))).toBe(
       'VERSION_CONFLICT',
     )
@@ -109,7 +108,7 @@ describe.each(stores)('versioned updates on %s', (_name, open, timestamp) => {
       const before = await readVersioned(tx, 'dish', key, options)
       const version = await updateVersioned(tx, 'dish', key, before?.version ?? '', { id: 'b' }, options)
       expect(await readVersioned(tx, 'dish', { id: 'b' }, options)).toMatchObject({ version })
-      expect(await updateVersioned(tx, 'dish', { id: 'b' }, 1n, { id: 'c' })).toBe(2n)
+      expect(await updateVersioned(tx, 'dish', { id: 'b' }, 1n, { id: 'c' })).toBe('2')
     })
   })
 
@@ -142,7 +141,7 @@ describe.each(stores)('versioned updates on %s', (_name, open, timestamp) => {
         () => updateVersioned(tx, 'dish', {}, 1n, { price: 1 }),
         () => updateVersioned(tx, 'dish', key, 1n, {}),
         () => updateVersioned(tx, 'dish', key, 1n, { version: 7n }),
-        () => updateVersioned(tx, 'dish', key, '1', { price: 1 }),
+        () => updateVersioned(tx, 'dish', key, '1.5', { price: 1 }),
         () => updateVersioned(tx, 'dish', key, 1n, { price: 1 }, { col: 'x' } as object),
         () => readVersioned(tx, 'dish', key, { column: 'name' }),
         () => readVersioned(tx, 'dish', { name: 'soup' }),
@@ -157,12 +156,12 @@ describe.each(stores)('versioned updates on %s', (_name, open, timestamp) => {
   it('concurrent merges lose no increment', async () => {
     await Promise.all(
       Array.from({ length: 10 }, () =>
-        mergeVersioned<{ price: number }>(store, 'dish', key, (row) => ({ price: row.price + 1 }), {
+        mergeVersioned(store, 'dish', key, (row) => ({ price: Number(row.price) + 1 }), {
           retry: { maxAttempts: 100 },
         }),
       ),
     )
-    expect(await read()).toMatchObject({ version: 11n, row: { price: 15 } })
+    expect(await read()).toMatchObject({ version: '11', row: { price: 15 } })
   })
 
   it('merges updates of different columns', async () => {
@@ -173,7 +172,7 @@ describe.each(stores)('versioned updates on %s', (_name, open, timestamp) => {
     const merged = await mergeVersioned(store, 'dish', key, (theirs) =>
       mergeFields({ base: base.row, mine, theirs }),
     )
-    expect(merged.version).toBe(3n)
+    expect(merged.version).toBe('3')
     expect(await read()).toMatchObject({ row: { name: 'stew', price: 7 } })
     const again = mergeVersioned(store, 'dish', key, (theirs) =>
       mergeFields({ base: base.row, mine: { name: 'broth' }, theirs }),
@@ -185,12 +184,12 @@ describe.each(stores)('versioned updates on %s', (_name, open, timestamp) => {
     const seen: number[] = []
     // The competing write uses the same transaction, because SQLite's file lock would block a second one.
     const failed = store.transaction((tx) =>
-      mergeVersioned<{ price: number }>(
+      mergeVersioned(
         tx,
         'dish',
         key,
         async (row) => {
-          seen.push(row.price)
+          seen.push(Number(row.price))
           await tx.execute('update dish set price = price + 1, version = version + 1')
           return { price: 0 }
         },
@@ -199,13 +198,13 @@ describe.each(stores)('versioned updates on %s', (_name, open, timestamp) => {
     )
     await expect(failed).rejects.toMatchObject({
       code: 'VERSION_CONFLICT',
-      details: { expected: 3n, actual: 4n },
+      details: { expected: '3', actual: '4' },
     })
     expect(seen).toEqual([5, 6, 7])
   })
 
   it('skips the update if merge returns nothing, and reports a missing row', async () => {
-    expect(await mergeVersioned(store, 'dish', key, () => undefined)).toMatchObject({ version: 1n })
+    expect(await mergeVersioned(store, 'dish', key, () => undefined)).toMatchObject({ version: '1' })
     expect(await codeOf(mergeVersioned(store, 'dish', { id: 'none' }, () => ({ price: 1 })))).toBe(
       'ROW_NOT_FOUND',
     )

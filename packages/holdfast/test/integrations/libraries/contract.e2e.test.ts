@@ -120,13 +120,13 @@ describe.each(variants)('$version $name on $driver with $options', (setup) => {
           await fence(hf, tx, token(2n))
           await expect(outcome(() => fence(hf, tx, token(1n)))).rejects.toMatchObject({ code: 'STALE_FENCE' })
           expect(await lockRows(hf, tx, 'item', { id: 1 })).toMatchObject([{ id: 1 }])
-          expect(await updateVersioned(hf, tx, 'item', { id: 1 }, 1n, { note: 'a' })).toBe(2n)
+          expect(await updateVersioned(hf, tx, 'item', { id: 1 }, 1n, { note: 'a' })).toBe('2')
           await expect(
             outcome(() => updateVersioned(hf, tx, 'item', { id: 1 }, 1n, { note: 'b' })),
           ).rejects.toMatchObject({ code: 'VERSION_CONFLICT' })
-          await mergeVersioned(hf, 'item', { id: 1 }, () => ({ note: 'c' }), { tx })
+          await mergeVersioned(hf, tx, 'item', { id: 1 }, () => ({ note: 'c' }))
           expect(await readVersioned(hf, tx, 'item', { id: 1 })).toMatchObject({
-            version: 3n,
+            version: '3',
             row: { note: 'c' },
           })
         }

@@ -153,14 +153,14 @@ describe('row locks of PostgreSQL', () => {
     const work = async (): Promise<void> => {
       for (;;) {
         const got = await store.transaction(async (tx) => {
-          const [job] = await tx.lockRows<{ id: number }>(
+          const [job] = await tx.lockRows(
             'job',
             { state: 'ready' },
             { wait: 'skip-locked', orderBy: ['id'], limit: 1 },
           )
           if (job === undefined) return undefined
-          await tx.execute(sql`update job set state = 'done' where id = ${job.id}`)
-          return job.id
+          await tx.execute(sql`update job set state = 'done' where id = ${Number(job.id)}`)
+          return Number(job.id)
         })
         if (got === undefined) return
         taken.push(got)

@@ -128,10 +128,10 @@ class Life {
   async #liveEffects(): Promise<Entry[]> {
     const { own, other } = this.#scene.world
     const read = (hf: World['own']) =>
-      hf.transaction((tx) => tx.query<Entry>(sql`select * from ledger where saga = ${this.#id}`), {
+      hf.transaction((tx) => tx.query(sql`select * from ledger where saga = ${this.#id}`), {
         readOnly: true,
       })
-    const entries = [...(await read(own)), ...(await read(other))]
+    const entries = [...(await read(own)), ...(await read(other))] as unknown as Entry[]
     const reversed = new Set(entries.filter(({ phase }) => phase === 'compensate').map(({ token }) => token))
     return entries.filter(({ token }) => !reversed.has(token) && !this.#writtenOff.has(token))
   }

@@ -15,9 +15,7 @@ export function openShop(urls: ShopUrls, table = 'moved') {
   const log = urls.log === undefined ? orders : open(urls.log)
   const twoPhase = createTwoPhase(log, { orders, payments }, { name: table })
   const idsOf = async (hf: Holdfast<OwnTransaction>) =>
-    (await hf.transaction((tx) => tx.query<{ id: string }>(`select id from ${table}`)))
-      .map(({ id }) => id)
-      .sort()
+    (await hf.transaction((tx) => tx.query(`select id from ${table}`))).map(({ id }) => String(id)).sort()
   return {
     orders,
     payments,
@@ -46,9 +44,9 @@ export function openShop(urls: ShopUrls, table = 'moved') {
           ? sql`select xid::text from holdfast.holdfast_two_phase where id = ${id}`
           : sql`select xmin::text from holdfast.holdfast_two_phase_receipt where id = ${id}`
       const [row] = await hf.transaction((tx) =>
-        tx.query<{ id: string }>(sql`select id from ${sql.ident(table)} where xmin::text in (${xid})`),
+        tx.query(sql`select id from ${sql.ident(table)} where xmin::text in (${xid})`),
       )
-      return row?.id
+      return row?.id as string | undefined
     },
     async [Symbol.asyncDispose]() {
       for (const hf of new Set([log, orders, payments])) await hf.close()
