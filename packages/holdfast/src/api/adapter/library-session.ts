@@ -3,7 +3,8 @@
  * saga journal and the inbox therefore work on it unchanged.
  *
  * Libraries take a callback, but a session has `commit` and `rollback`. So the library's callback stays open
- * until the store has decided: it resolves for COMMIT, and rejects for ROLLBACK.
+ * until the store has decided: it resolves for COMMIT, and rejects for ROLLBACK. session-states.ts has the states and
+ * their transitions.
  */
 
 import { AsyncLocalStorage } from 'node:async_hooks'
@@ -39,6 +40,14 @@ import type { OwnScope } from '../../store/transaction/own-scope.ts'
 import type { Adapter, BuiltInAdapter, OpenTransaction } from './adapter.ts'
 import { refuseEnds } from './refuse-ends.ts'
 import { type Identified, MARK, READ_MARK, type ServerLink } from './server-link.ts'
+import {
+  hasEntered,
+  isCallbackRunning,
+  isDecided,
+  nextSessionState,
+  type SessionEvent,
+  type SessionState,
+} from './session-states.ts'
 
 interface Opener<Tx> {
   readonly adapter: BuiltInAdapter<Tx>
@@ -59,6 +68,14 @@ interface Opened<Tx> {
   readonly ended: Promise<unknown>
 }
 
+/** How the transaction was opened. */
+interface Setup {
+  /** True if the application's option has opened the transaction, and may have joined an enclosing one. */
+  readonly mayBeJoined: boolean
+  /** True if SQLite's connection refuses writes until the transaction ends. */
+  readonly isQueryOnly: boolean
+}
+
 const ROLLED_BACK = 'Holdfast has rolled the transaction back'
 const FAIL = `do $$ begin raise '${ROLLED_BACK}'; end $$`
 
@@ -70,20 +87,16 @@ export class LibrarySession<Tx> implements Session {
   readonly #send: SendToDriver
   readonly #statements: Statements
   #identified: Identified | undefined
-  /** True if the application's option has opened the transaction, and may have joined an enclosing one. */
-  #mayBeJoined = false
-  #isQueryOnly = false
-  #isCallbackRunning = false
-  #isDecided = false
-  #isMarked = false
-  #isVerified = false
-  #hasEntered = false
+  readonly #setup: Setup
+  #state: SessionState = 'begun'
+  /** Ends with the transaction, and so shows whether the callback has ended it. On SQLite, reading it removes it. */
+  #mark: 'none' | 'savepoint' | 'setting' = 'none'
   #gate: CommitGate | undefined
   #lateUndo: LateUndo | undefined
   #allowEnds: (() => void) | undefined
 
   static async begin<Tx>(opener: Opener<Tx>, options: BeginOptions): Promise<Session> {
-    const session = new LibrarySession(opener, await openTransaction(opener, options))
+    const session = new LibrarySession(opener, options, await openTransaction(opener, options))
     try {
       await session.#setUp(opener, options)
       return session
@@ -98,34 +111,41 @@ export class LibrarySession<Tx> implements Session {
     }
   }
 
-  private constructor({ adapter, engine }: Opener<Tx>, opened: Opened<Tx>) {
+  private constructor(
+    { adapter, engine, open }: Opener<Tx>,
+    { readOnly, application }: BeginOptions,
+    opened: Opened<Tx>,
+  ) {
+    this.#setup = {
+      mayBeJoined: open !== adapter.transaction,
+      isQueryOnly: adapter.database === 'sqlite' && readOnly && application,
+    }
     this.#adapter = adapter
     this.#opened = opened
     this.#send = sendThrough(adapter as Required<BuiltInAdapter<Tx>>, opened.tx)
     this.#statements = engine.adopt((statement) =>
-      this.#isDecided
+      isDecided(this.#state)
         ? Promise.reject(new HoldfastError('TRANSACTION_STATE', { reason: 'the transaction has ended' }))
         : this.#send(statement),
     )
   }
 
-  async #setUp({ adapter, server, open }: Opener<Tx>, options: BeginOptions) {
+  async #setUp({ adapter, server }: Opener<Tx>, options: BeginOptions) {
     const { isolation, readOnly, application } = options
     const { tx, inContext } = this.#opened
-    if (open !== adapter.transaction) {
+    if (this.#setup.mayBeJoined) {
       checkArguments(
         'the option transaction',
         (Object(tx) === tx && inContext(() => adapter.find(tx as object)) !== undefined) ||
           `pass an open ${adapter.name} transaction of this database to work`,
         owners.get(tx as object)?.hasEnded !== false || 'open a new transaction for each call',
       )
-      this.#mayBeJoined = true
     }
-    this.#isMarked = application && (server !== undefined || adapter.hidesSql === true)
+    if (application && (server !== undefined || adapter.hidesSql))
+      this.#mark = adapter.database === 'sqlite' ? 'savepoint' : 'setting'
     if (adapter.database === 'sqlite') {
-      if (this.#isMarked) await this.#run('savepoint holdfast_mark')
-      this.#isQueryOnly = readOnly && application
-      if (this.#isQueryOnly) await this.#run('pragma query_only = on')
+      if (this.#mark === 'savepoint') await this.#run('savepoint holdfast_mark')
+      if (this.#setup.isQueryOnly) await this.#run('pragma query_only = on')
       return
     }
     const level = isolation === undefined ? '' : ` isolation level ${isolation.replace('-', ' ')}`
@@ -134,7 +154,7 @@ export class LibrarySession<Tx> implements Session {
     if (options.isSupervised && server !== undefined) await this.#run(setIdleLimit(options.idleLimitMs))
     const client = server && (await inContext(() => adapter.clientOf?.(tx)))
     this.#identified = await server?.identify(this, client as PgClientLike | undefined)
-    if (this.#isMarked && server === undefined) await this.#run(`select ${MARK}`)
+    if (this.#mark === 'setting' && server === undefined) await this.#run(`select ${MARK}`)
   }
 
   run(statement: Statement): Promise<StatementResult> {
@@ -150,8 +170,7 @@ export class LibrarySession<Tx> implements Session {
     const { tx, inContext } = this.#opened
 
     owners.set(tx as object, scope)
-    this.#hasEntered = true
-    this.#isCallbackRunning = true
+    this.#move('enter')
     try {
       const link = await inContext(() => this.#adapter.find(tx as object)?.link?.())
       scope.assertOpen()
@@ -160,10 +179,10 @@ export class LibrarySession<Tx> implements Session {
       this.#watchLateUndo(scope)
       const endsBefore = this.#gate?.ends
       const ends = {
-        callback: () => this.#isDecided,
+        callback: () => isDecided(this.#state),
         // The gate counts PREPARE as an end, but COMMIT PREPARED must still pass.
         transaction: () =>
-          this.#gate?.ends !== endsBefore && (this.#isDecided || !this.#gate?.isEndingBranch),
+          this.#gate?.ends !== endsBefore && (isDecided(this.#state) || !this.#gate?.isEndingBranch),
       }
       scope.handle = this.#adapter.guard?.(tx, ends) ?? tx
       owners.set(scope.handle as object, scope)
@@ -171,7 +190,7 @@ export class LibrarySession<Tx> implements Session {
       scope.assertOpen()
       this.#lateUndo?.allowSavepoints()
       await inContext(() => this.#adapter.flush?.(tx))
-      if (!this.#isVerified) await this.verify(true)
+      if (this.#state !== 'verified') await this.verify(true)
       return result
     } catch (error) {
       this.lentFailure = this.#translate(error, 'statement')
@@ -181,7 +200,7 @@ export class LibrarySession<Tx> implements Session {
       if (!isRetriable(this.lentFailure)) this.lentFailure = lost
       throw error
     } finally {
-      this.#isCallbackRunning = false
+      this.#move('return')
     }
   }
 
@@ -189,7 +208,9 @@ export class LibrarySession<Tx> implements Session {
     const gate = this.#gate
     if (gate === undefined) return
     // After the decision, the code of the option `transaction` may catch its own errors.
-    const lateUndo = new LateUndo(() => scope.hasCallbackReturned && !(this.#isDecided && this.#mayBeJoined))
+    const lateUndo = new LateUndo(
+      () => scope.hasCallbackReturned && !(isDecided(this.#state) && this.#setup.mayBeJoined),
+    )
     const stop = (): void => {
       if (gate.lateUndo === lateUndo) gate.lateUndo = undefined
     }
@@ -200,7 +221,7 @@ export class LibrarySession<Tx> implements Session {
   async verify(mustCommit: boolean): Promise<void> {
     // If the callback has caught an SQL error, PostgreSQL would silently turn COMMIT into ROLLBACK.
     if (mustCommit && !this.#identified?.watched?.canCommit()) await this.#check()
-    this.#isVerified = mustCommit
+    this.#move(mustCommit ? 'verify' : 'doubt')
     if (this.endedByCallback !== undefined) throw this.endedByCallback
   }
 
@@ -210,9 +231,9 @@ export class LibrarySession<Tx> implements Session {
     if (this.#adapter.database !== 'sqlite') {
       const { rows } = await this.#run(READ_MARK)
       const watched = this.#identified?.watched
-      isGone = this.#isMarked && (watched ? watched.end !== undefined : rows[0]?.mark !== 'open')
-    } else if (this.#isMarked && !this.#isDecided) {
-      this.#isMarked = false
+      isGone = this.#mark === 'setting' && (watched ? watched.end !== undefined : rows[0]?.mark !== 'open')
+    } else if (this.#mark === 'savepoint' && !isDecided(this.#state)) {
+      this.#mark = 'none'
       isGone = await this.#run('release holdfast_mark').then(
         () => false,
         () => true,
@@ -220,7 +241,8 @@ export class LibrarySession<Tx> implements Session {
       // SQLite would reject the library's ROLLBACK, after which Prisma 6 never frees its connection.
       if (isGone) await this.#run('begin').catch(() => {})
     }
-    if (isGone && !this.#isDecided) this.endedByCallback ??= new HoldfastError('TRANSACTION_ENDED', undefined)
+    if (isGone && !isDecided(this.#state))
+      this.endedByCallback ??= new HoldfastError('TRANSACTION_ENDED', undefined)
   }
 
   async ping(): Promise<void> {
@@ -233,7 +255,7 @@ export class LibrarySession<Tx> implements Session {
       await this.rollback()
       throw undone
     }
-    if (this.#isQueryOnly) await this.#run('pragma query_only = off')
+    if (this.#setup.isQueryOnly) await this.#run('pragma query_only = off')
     this.#decide()
     this.#revokeAtCommit()
     this.#opened.decision.resolve()
@@ -245,7 +267,7 @@ export class LibrarySession<Tx> implements Session {
 
   /** A statement that the callback did not await would otherwise follow the COMMIT, outside the transaction. */
   #revokeAtCommit(): void {
-    if (!this.#hasEntered) return
+    if (!hasEntered(this.#state)) return
     const { tx, ended } = this.#opened
     const { revoke, find } = this.#adapter
     this.#gate?.revokeUntil(ended)
@@ -253,16 +275,16 @@ export class LibrarySession<Tx> implements Session {
     const revokeIfEnded = (): void => {
       if (find(tx as object) === undefined) revoke(tx)
     }
-    if (this.#mayBeJoined) ended.then(revokeIfEnded, revokeIfEnded)
+    if (this.#setup.mayBeJoined) ended.then(revokeIfEnded, revokeIfEnded)
     else revoke(tx)
   }
 
   async rollback(): Promise<void> {
-    if (this.#isQueryOnly) await this.#run('pragma query_only = off')
-    if (this.#isCallbackRunning) await this.cancel()
-    if (this.#isCallbackRunning && this.#adapter.hidesSql) await this.#check().catch(() => {})
+    if (this.#setup.isQueryOnly) await this.#run('pragma query_only = off')
+    if (isCallbackRunning(this.#state)) await this.cancel()
+    if (isCallbackRunning(this.#state) && this.#adapter.hidesSql) await this.#check().catch(() => {})
     // If the enclosing code catches the error, it must not commit half of the callback's writes.
-    if (this.#mayBeJoined && this.#adapter.database !== 'sqlite') await this.#run(FAIL).catch(() => {})
+    if (this.#setup.mayBeJoined && this.#adapter.database !== 'sqlite') await this.#run(FAIL).catch(() => {})
     this.release()
     await this.#opened.ended.catch(() => {}) // rejects with the reason that `release` has passed
   }
@@ -305,20 +327,24 @@ export class LibrarySession<Tx> implements Session {
   }
 
   release(): void {
-    if (this.#isDecided) return
+    if (isDecided(this.#state)) return
     this.#decide()
     // Later writes of the callback would be autocommitted, or enter the connection's next transaction.
     // A callback that has failed can still write, from another branch of `Promise.all`.
     this.#gate?.revokeUntil(this.#opened.ended)
-    if (this.#hasEntered) this.#adapter.revoke?.(this.#opened.tx)
-    if (this.#isCallbackRunning) this.#adapter.disconnect?.(this.#opened.tx)
+    if (hasEntered(this.#state)) this.#adapter.revoke?.(this.#opened.tx)
+    if (isCallbackRunning(this.#state)) this.#adapter.disconnect?.(this.#opened.tx)
     this.#opened.decision.reject(new Error(ROLLED_BACK))
   }
 
+  #move(event: SessionEvent): void {
+    this.#state = nextSessionState(this.#state, event)
+  }
+
   #decide(): void {
-    this.#isDecided = true
+    this.#move('decide')
     this.#allowEnds?.()
-    if (this.#hasEntered) this.#adapter.abandonNested?.(this.#opened.tx)
+    if (hasEntered(this.#state)) this.#adapter.abandonNested?.(this.#opened.tx)
   }
 
   #run(text: string): Promise<StatementResult> {
@@ -340,9 +366,9 @@ function openTransaction<Tx>(
 ): Promise<Opened<Tx>> {
   const decided = deferred<void>()
   const opened = deferred<Opened<Tx>>()
-  let isDecided = false
+  let isSettled = false
   const settled = () => {
-    isDecided = true
+    isSettled = true
   }
   decided.promise.then(settled, settled)
   const work = async (tx: Tx): Promise<void> => {
@@ -355,7 +381,7 @@ function openTransaction<Tx>(
     await open?.(work, { timeoutMs, isolation })
     checkArguments(
       `the function that opens ${adapter.name} transactions`,
-      isDecided || 'call work in a new transaction, await it, and return the promise of that transaction',
+      isSettled || 'call work in a new transaction, await it, and return the promise of that transaction',
     )
   })
   ended.then(leave, (cause: unknown) => {

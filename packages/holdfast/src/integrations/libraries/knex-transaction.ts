@@ -33,7 +33,7 @@ export function ofKnex(trx: Foreign): DetectedTransaction {
   if (trx.isCompleted() && !gate.isHolding) throw noTransaction(library)
   const send: SendToDriver = async (statement) => {
     const connection = await trx.client.acquireConnection()
-    if (gate.state === 'idle' || (trx.isCompleted() && !gate.isHolding)) throw noTransaction(library)
+    if (gate.isOver || (trx.isCompleted() && !gate.isHolding)) throw noTransaction(library)
     return dialect === 'postgres' ? connection.query(statement) : sendToSqlite(connection, statement)
   }
   return { link: () => ({ library, gate, send }) }

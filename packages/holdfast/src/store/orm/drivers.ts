@@ -23,8 +23,8 @@ export function ofDriver(library: string, client: Foreign): DetectedTransaction 
       // Older versions of pg do not report the transaction status. Newer versions report an outdated status
       // while a statement is running.
       const status = client.readyForQuery ? client.getTransactionStatus?.() : undefined
-      if (status) gate.state = status === 'I' ? 'idle' : 'open'
-      return { library, gate, client, isUncertain: gate.state === 'unknown', send: direct }
+      if (status) gate.observe(status === 'I' ? 'found-idle' : 'found-open')
+      return { library, gate, client, isUncertain: gate.phase === 'unknown', send: direct }
     },
   }
 }

@@ -12,7 +12,7 @@
  * - SAVEPOINT waits too, because a rollback to it must not undo the writes of an earlier call. It does not
  *   wait for calls that run application code, because that code may have sent the SAVEPOINT.
  *
- * If every call is awaited, no statement waits.
+ * If every call is awaited, no statement waits. gate-states.ts has the states and their transitions.
  */
 
 import { setImmediate } from 'node:timers/promises'
@@ -23,12 +23,32 @@ import type { StatementPromise } from '../engine/statement-promise.ts'
 import { type Control, endsTransaction } from '../sql/control.ts'
 import type { LateUndo } from '../transaction/late-undo.ts'
 import { isBranchEnd } from './branch-end.ts'
+import {
+  type Access,
+  type AccessEvent,
+  isEndingBranch,
+  isOver,
+  isRevoked,
+  nextAccess,
+  nextPhase,
+  type Phase,
+  type PhaseEvent,
+} from './gate-states.ts'
 
 /**
  * Limits how long COMMIT waits for unfinished Holdfast calls. This prevents a deadlock if the application
  * sends COMMIT from inside such a call, for example in the callback of `mergeVersioned`.
  */
 const WAIT_MAX_MS = 30_000
+
+const EVENTS: Readonly<Record<Control['kind'], PhaseEvent>> = {
+  begin: 'begin',
+  commit: 'end',
+  rollback: 'end',
+  savepoint: 'savepoint',
+  release: 'savepoint',
+  'rollback-to': 'savepoint',
+}
 
 export interface GateCall {
   readonly hasCallback: boolean
@@ -42,8 +62,6 @@ export interface GateCall {
 }
 
 export class CommitGate {
-  /** Whether a transaction is open, according to the BEGIN, COMMIT and ROLLBACK statements seen so far. */
-  state: 'unknown' | 'open' | 'idle' = 'unknown'
   /** The number of transactions that have ended. */
   ends = 0
   /** The Holdfast calls in this transaction that are still running or have failed. */
@@ -52,14 +70,26 @@ export class CommitGate {
   refuseEnd: (() => Promise<never>) | undefined
   /** Set while the transaction is Holdfast's own. */
   lateUndo: LateUndo | undefined
-  #isRevoked = false
-  #revokedUntil: Promise<unknown> | undefined
-  /** The library's transaction, while it ends as a branch of a two-phase commit. */
-  #endingBranch: Promise<unknown> | undefined
+  #phase: Phase = 'unknown'
+  #access: Access = 'free'
+  /** The library's transaction for which each event that lifts a restriction is due. */
+  readonly #liftedBy = new Map<AccessEvent, Promise<unknown>>()
   #hooks: (() => void)[] = []
   #held: Promise<unknown> | undefined
   #tail: Promise<unknown> | undefined
-  #hasRolledBack = false
+
+  get phase(): Phase {
+    return this.#phase
+  }
+
+  get isOver(): boolean {
+    return isOver(this.#phase)
+  }
+
+  /** Reports what the caller has learned about the transaction, other than from a statement that passes the gate. */
+  observe(event: Extract<PhaseEvent, 'found-open' | 'found-idle' | 'lose-track'>): void {
+    this.#movePhase(event)
+  }
 
   /** True while a statement of the library, such as COMMIT, waits for Holdfast calls to finish. */
   get isHolding(): boolean {
@@ -68,31 +98,39 @@ export class CommitGate {
 
   /** Refuses the statements that queue up behind the coming COMMIT or ROLLBACK, because each would commit by itself. */
   revokeUntil(ended: Promise<unknown>): void {
-    this.#isRevoked = true
-    this.#revokedUntil = ended
-    // A library may roll back without a statement. By then, the connection may be in its next transaction.
-    const allow = (): void => {
-      if (this.#revokedUntil === ended) this.#isRevoked = false
-    }
-    ended.then(allow, allow)
+    this.#restrict('revoke', 'restore', ended)
   }
 
   get isEndingBranch(): boolean {
-    return this.#endingBranch !== undefined
+    return isEndingBranch(this.#access)
   }
 
   /** True if a branch is ending, and `text` is not a part of its end. */
   isRefusedByBranch(text: unknown): boolean {
-    return this.isEndingBranch && !isBranchEnd(text, { isReleased: this.#isRevoked })
+    return this.isEndingBranch && !isBranchEnd(text, { isReleased: isRevoked(this.#access) })
   }
 
   /** Admits only the statements of branch-end.ts, until the library rolls back or `ended` settles. */
   endBranch(ended: Promise<unknown>): void {
-    this.#endingBranch = ended
+    this.#restrict('end-branch', 'branch-ended', ended)
+  }
+
+  #restrict(event: AccessEvent, lift: AccessEvent, ended: Promise<unknown>): void {
+    this.#moveAccess(event)
+    this.#liftedBy.set(lift, ended)
+    // A library may roll back without a statement. By then, the connection may be in its next transaction.
     const allow = (): void => {
-      if (this.#endingBranch === ended) this.#endingBranch = undefined
+      if (this.#liftedBy.get(lift) === ended) this.#moveAccess(lift)
     }
     ended.then(allow, allow)
+  }
+
+  #movePhase(event: PhaseEvent): void {
+    this.#phase = nextPhase(this.#phase, event)
+  }
+
+  #moveAccess(event: AccessEvent): void {
+    this.#access = nextAccess(this.#access, event)
   }
 
   afterCommit(hook: () => void): void {
@@ -113,9 +151,9 @@ export class CommitGate {
 
   /** Returns true if the library's statement can be sent immediately. If not, send it through `pass`. */
   tryPass(control: Control | undefined): boolean {
-    if (this.#isRevoked || (this.refuseEnd !== undefined && endsTransaction(control))) return false
+    if (isRevoked(this.#access) || (this.refuseEnd !== undefined && endsTransaction(control))) return false
     if (control === undefined) return this.#held === undefined || this.#hasCallback()
-    if (this.#held !== undefined || this.#hasRolledBack || this.calls.size + this.#hooks.length > 0)
+    if (this.#held !== undefined || this.#phase === 'refused' || this.calls.size + this.#hooks.length > 0)
       return false
     this.#note(control)
     return true
@@ -127,7 +165,7 @@ export class CommitGate {
     rollBack: () => Promise<unknown>,
   ): Promise<unknown> {
     if (this.refuseEnd !== undefined && endsTransaction(control)) return this.refuseEnd()
-    if (this.#isRevoked && this.state === 'idle' && control === undefined)
+    if (isRevoked(this.#access) && this.isOver && control === undefined)
       return Promise.reject(transactionEndedError())
     const kind = control?.kind
     if (this.#held !== undefined && (kind === 'begin' || !this.#hasCallback()))
@@ -167,7 +205,7 @@ export class CommitGate {
       await Promise.all(calls.map((call) => call.promise?.settled()))
       // Wait one turn of the event loop. If the application forgot an `await`, it might start another call.
       await setImmediate()
-      if (this.state === 'idle') throw transactionEndedError()
+      if (this.isOver) throw transactionEndedError()
     }
   }
 
@@ -177,12 +215,12 @@ export class CommitGate {
     rollBack: () => Promise<unknown>,
   ): Promise<unknown> {
     // SQLite rejects a second ROLLBACK. Ignore that error, because it would hide the original failure.
-    const isRepeated = this.#hasRolledBack && control.kind === 'rollback'
+    const isRepeated = this.#phase === 'refused' && control.kind === 'rollback'
     const hooks = control.kind === 'commit' ? this.#hooks : []
     if (control.kind === 'commit') {
       const { lateUndo } = this
       while (lateUndo?.running.size) {
-        this.state = 'idle' // refuses further statements
+        this.#movePhase('delay-commit')
         await Promise.all(lateUndo.running)
       }
       if (lateUndo?.error !== undefined) return this.#refuse(lateUndo.error, rollBack)
@@ -192,10 +230,10 @@ export class CommitGate {
     }
     this.#note(control)
     const result = await (isRepeated ? send().catch(() => {}) : send()).finally(async () => {
-      if (!this.#isRevoked || !endsTransaction(control)) return
+      if (!isRevoked(this.#access) || !endsTransaction(control)) return
       // SQLite answers at once, while the library may still have statements of the callback in its queue.
       await setImmediate()
-      this.#isRevoked = false
+      this.#moveAccess('restore')
     })
     // After a failed statement PostgreSQL answers COMMIT with ROLLBACK, without an error.
     if ((result as { command?: string } | undefined)?.command !== 'ROLLBACK') for (const hook of hooks) hook()
@@ -204,25 +242,23 @@ export class CommitGate {
 
   async #refuse(error: unknown, rollBack: () => Promise<unknown>): Promise<never> {
     this.#note({ kind: 'rollback' })
-    this.#hasRolledBack = true
+    this.#movePhase('refuse-commit')
     await rollBack().catch(() => {}) // ROLLBACK fails if the transaction has already ended
-    this.#isRevoked = false
+    this.#moveAccess('restore')
     throw error
   }
 
   #note({ kind, name, hasMore }: Control): void {
-    this.#hasRolledBack = false
     this.lateUndo?.noteControl({ kind, name })
-    if (kind === 'begin') this.state = 'open'
-    if (kind === 'rollback') this.#endingBranch = undefined
+    this.#movePhase(EVENTS[kind])
+    if (kind === 'rollback') this.#moveAccess('branch-ended')
     if (kind === 'commit' || kind === 'rollback') {
-      this.state = 'idle'
       this.ends += 1
       this.lateUndo = undefined
       this.calls.clear()
       this.#hooks = []
     }
-    if (hasMore) this.state = 'unknown'
+    if (hasMore) this.#movePhase('lose-track')
     for (const call of this.calls) {
       if (kind === 'savepoint') call.savepoints = (call.savepoints ?? new Set()).add(name)
       if (kind === 'rollback-to' && !call.savepoints?.has(name)) this.calls.delete(call)

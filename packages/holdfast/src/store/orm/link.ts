@@ -10,7 +10,7 @@ export interface LibraryLink {
   /** The connection of the driver, if the library exposes it. */
   readonly client?: Foreign
   /**
-   * True if the transaction might not be open. If `gate.state` is `unknown` too, Holdfast asks the server.
+   * True if the transaction might not be open. If `gate.phase` is `unknown` too, Holdfast asks the server.
    */
   readonly isUncertain?: boolean
   readonly send: SendToDriver

@@ -16,7 +16,7 @@ export function enterGate(
   let hasLeft = false
 
   function enter(found: LibraryLink): void {
-    if (found.gate.state === 'idle') throw noTransaction(found.library)
+    if (found.gate.isOver) throw noTransaction(found.library)
     link = found
     if (!hasLeft) found.gate.calls.add(call)
   }
@@ -30,10 +30,10 @@ export function enterGate(
     const { gate } = open
     // Queue the check for an open transaction together with the statement, to keep concurrent calls in order.
     const probed =
-      open.isUncertain && gate.state === 'unknown' ? gate.send(call, () => probe(open)) : undefined
+      open.isUncertain && gate.phase === 'unknown' ? gate.send(call, () => probe(open)) : undefined
     if (probed === undefined) return gate.send(call, () => open.send(statement))
     const sent = gate.send(call, () =>
-      gate.state === 'open'
+      gate.phase === 'open'
         ? open.send(statement)
         : probed.then(() => Promise.reject(noTransaction(open.library))),
     )
@@ -42,7 +42,7 @@ export function enterGate(
 
   /** If no transaction was open, unregisters the call so that it cannot fail the next transaction. */
   function failed(error: unknown): never {
-    if (isHoldfastError(error, 'CONFIG_INVALID') && link?.gate.state !== 'open') {
+    if (isHoldfastError(error, 'CONFIG_INVALID') && link?.gate.phase !== 'open') {
       link?.gate.calls.delete(call)
       // No COMMIT will report this failure, so raise an unhandled rejection.
       if (call.promise?.observed === false) void call.promise.then()
@@ -75,10 +75,10 @@ export function enterGate(
  * check per connection is enough, because Holdfast intercepts every later BEGIN.
  */
 async function probe({ gate, send, library }: LibraryLink): Promise<void> {
-  if (gate.state !== 'unknown') return
+  if (gate.phase !== 'unknown') return
   try {
     await send({ text: 'savepoint holdfast_probe; release savepoint holdfast_probe', values: [] })
-    if (gate.state === 'unknown') gate.state = 'open'
+    if (gate.phase === 'unknown') gate.observe('found-open')
   } catch (error) {
     throw (error as { code?: string }).code === '25P01' ? noTransaction(library) : error
   }

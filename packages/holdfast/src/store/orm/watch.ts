@@ -30,7 +30,7 @@ export function watch(
   if (known !== undefined && known.wrapper === target[method]) return known
   const gate = shared ?? known?.gate ?? new CommitGate()
   // The application has replaced our wrapper, so we might have missed a BEGIN or COMMIT.
-  if (known !== undefined) gate.state = 'unknown'
+  if (known !== undefined) gate.observe('lose-track')
   const own = Object.hasOwn(target, method) ? target[method] : undefined
   // Look up the method on every call, because a tracing library might patch the prototype later.
   const direct = (...given: unknown[]) => (own ?? Object.getPrototypeOf(target)[method]).apply(target, given)
@@ -61,7 +61,7 @@ export function watch(
     const text = statement?.text ?? statement?.sql ?? statement
     if (gate.isRefusedByBranch(text)) return refuseStatement(statement, given.at(-1))
     if (typeof statement?.submit === 'function') {
-      if (statement[PIPELINED_CONTROL] !== undefined) gate.state = 'unknown'
+      if (statement[PIPELINED_CONTROL] !== undefined) gate.observe('lose-track')
       return direct(...given)
     }
     const control = controlOf(text, dialect)
