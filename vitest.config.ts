@@ -141,12 +141,22 @@ const halves = [
 
 const twoWorkers = { maxWorkers: 2, sequence: { groupOrder: 1 } }
 
+/** The contract of the adapters, on the bundles that bundled-setup.ts writes. */
+const bundled = system('bundled', `${LIBRARIES}/{contract,own-ends,late-undo}.e2e.test.ts`, {
+  globalSetup: [`${LIBRARIES}/bundled-setup.ts`, SERVERS],
+})
+bundled.resolve.alias.unshift(
+  { find: /^(holdfast(?:\/.+)?)$/, replacement: pathOf('.cache/bundled/$1.js') },
+  { find: /^(?:\.\.\/){3}src\/messaging\/(local-relays)\.ts$/, replacement: pathOf('.cache/bundled/$1.js') },
+)
+
 /**
  * These need more than `npm ci`, or take minutes. Each runs only by name: `npm run test:long -- --project
  * kafka`.
  */
 const further = [
   system('libraries', `${LIBRARIES}/*.test.ts`, { globalSetup: [`${LIBRARIES}/global-setup.ts`, SERVERS] }),
+  bundled,
   system('studio', 'packages/holdfast/test/admin/studio/{browser,incidents}.test.ts', offline),
   system('kafka', `${KAFKA}/*.test.ts`, { ...twoWorkers, globalSetup: `${KAFKA}/global-setup.ts` }),
   system('python', 'test/python/*.test.ts', {

@@ -9,6 +9,14 @@ updates:
     groups:
       minor:
         update-types: [minor, patch]
+  # The newest version of each library, on which the nightly run tests the adapters.
+  - package-ecosystem: npm
+    directory: /packages/holdfast/test/integrations/libraries/newest
+    schedule:
+      interval: weekly
+    groups:
+      libraries:
+        patterns: ['*']
   - package-ecosystem: pip
     directory: /clients/python
     schedule:

@@ -12,7 +12,7 @@ const projects = args.some((arg) => arg.startsWith('--project'))
 
 buildIfStale()
 let node = process.execPath
-if (/--project[= ]libraries\b/.test(args.join(' '))) {
+if (/--project[= ](libraries|bundled)\b/.test(args.join(' '))) {
   // Some of these libraries need a newer Node than Holdfast does.
   const { nodeBinary } = await tsImport('../test/support/node-binary.ts', import.meta.url)
   node = nodeBinary('24')

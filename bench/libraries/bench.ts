@@ -1,11 +1,11 @@
 import { randomUUID } from 'node:crypto'
-import type { Foreign } from '../../packages/holdfast/src/store/orm/watch.ts'
 import { install } from '../../packages/holdfast/test/integrations/libraries/install.ts'
 import {
   type Library,
   libraries,
   loader,
 } from '../../packages/holdfast/test/integrations/libraries/libraries.ts'
+import type { Foreign } from '../../test/support/foreign.ts'
 import type { Bench } from '../lib/bench.ts'
 import { atMost, median, type Sample, toRows } from '../lib/report.ts'
 import { withDatabase } from '../lib/server.ts'

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { Logger, makeWorkerUtils, run } from 'graphile-worker'
 import { holdfast, type OwnTransaction, sql } from 'holdfast'
 import { PgBoss } from 'pg-boss'
-import type { Foreign } from '../../packages/holdfast/src/store/orm/watch.ts'
+import type { Foreign } from '../../test/support/foreign.ts'
 import { inTransaction } from '../lib/in-transaction.ts'
 import { openPool } from '../lib/server.ts'
 

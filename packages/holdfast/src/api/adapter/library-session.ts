@@ -26,6 +26,7 @@ import { owners } from '../../store/orm/call-in.ts'
 import { driverErrorOf } from '../../store/orm/driver-error.ts'
 import type { CommitGate } from '../../store/orm/gate.ts'
 import { isNoTransaction } from '../../store/orm/link.ts'
+import { unsupported } from '../../store/orm/members.ts'
 import type { PgClientLike } from '../../store/postgres/postgres-client.ts'
 import { translatePostgresError } from '../../store/postgres/postgres-errors.ts'
 import { endPrepared } from '../../store/postgres/postgres-prepared.ts'
@@ -174,15 +175,20 @@ export class LibrarySession<Tx> implements Session {
     try {
       const link = await inContext(() => this.#adapter.find(tx as object)?.link?.())
       scope.assertOpen()
-      this.#gate = link?.gate
-      this.#allowEnds = refuseEnds(scope, this.#gate, this.#adapter.handleOf?.(tx))
-      this.#watchLateUndo(scope)
-      const endsBefore = this.#gate?.ends
+      if (link === undefined)
+        throw unsupported(
+          this.#adapter.name,
+          'its adapter does not recognize the transaction that it has opened',
+        )
+      const { gate } = link
+      this.#gate = gate
+      this.#allowEnds = refuseEnds(scope, gate, this.#adapter.handleOf?.(tx))
+      this.#watchLateUndo(scope, gate)
+      const endsBefore = gate.ends
       const ends = {
         callback: () => isDecided(this.#state),
         // The gate counts PREPARE as an end, but COMMIT PREPARED must still pass.
-        transaction: () =>
-          this.#gate?.ends !== endsBefore && (isDecided(this.#state) || !this.#gate?.isEndingBranch),
+        transaction: () => gate.ends !== endsBefore && (isDecided(this.#state) || !gate.isEndingBranch),
       }
       scope.handle = this.#adapter.guard?.(tx, ends) ?? tx
       owners.set(scope.handle as object, scope)
@@ -204,9 +210,7 @@ export class LibrarySession<Tx> implements Session {
     }
   }
 
-  #watchLateUndo(scope: OwnScope): void {
-    const gate = this.#gate
-    if (gate === undefined) return
+  #watchLateUndo(scope: OwnScope, gate: CommitGate): void {
     // After the decision, the code of the option `transaction` may catch its own errors.
     const lateUndo = new LateUndo(
       () => scope.hasCallbackReturned && !(isDecided(this.#state) && this.#setup.mayBeJoined),

@@ -4,7 +4,7 @@
  *
  * @see PostgreSQL manual, Message Formats, "CommandComplete" and "ReadyForQuery"
  */
-import type { Foreign } from '../../store/orm/watch.ts'
+import type { EventEmitter } from 'node:events'
 import { controlOf, endsTransaction } from '../../store/sql/control.ts'
 
 export interface WatchedTransaction {
@@ -17,11 +17,21 @@ export interface WatchedTransaction {
 /** Returns the connection's open transaction, or undefined if the replies so far do not show one. */
 type FindTransaction = () => WatchedTransaction | undefined
 
+/** The private members of a `pg` client. Without them, Holdfast asks the server instead. */
+interface PgReplies {
+  readonly connection?: EventEmitter
+  readonly readyForQuery?: boolean
+  readonly _activeQuery?: { readonly text?: string }
+  /** Its name in older versions. */
+  readonly activeQuery?: { readonly text?: string }
+}
+
 const watches = new WeakMap<object, FindTransaction>()
 
 /** Returns undefined if the client hides its replies, as pg-native does. */
-export function watchReplies(client: Foreign): FindTransaction | undefined {
-  if (typeof client?.connection?.prependListener !== 'function' || watches.has(client))
+export function watchReplies(given: unknown): FindTransaction | undefined {
+  const client: PgReplies = Object(given)
+  if (typeof client.connection?.prependListener !== 'function' || watches.has(client))
     return watches.get(client)
   let status: string | undefined
   let open: WatchedTransaction | undefined

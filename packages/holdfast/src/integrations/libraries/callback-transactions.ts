@@ -1,13 +1,12 @@
 import type { SendToDriver } from '../../store/engine/engine.ts'
 import type { DetectedTransaction } from '../../store/orm/link.ts'
-import type { Foreign } from '../../store/orm/watch.ts'
 import { watchCallbacks } from '../../store/orm/watch-callbacks.ts'
 
 /** Returns `find` for a library whose transactions always have a callback. See `watchCallbacks`. */
 export function findInCallbacks(
   library: string,
   [target, method, ...nested]: readonly [target: object, method: string, ...nested: string[]],
-  senderOf: (tx: Foreign) => SendToDriver,
+  senderOf: (tx: object) => SendToDriver,
 ): (tx: object) => DetectedTransaction | undefined {
   const open = watchCallbacks(target, method, nested)
   return (tx) => {

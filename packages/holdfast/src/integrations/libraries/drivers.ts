@@ -1,45 +1,48 @@
 /** The code for drivers that several adapters share. */
+
 import type { AdapterResult, AdapterStatement } from '../../api/adapter/adapter.ts'
-import { HoldfastError } from '../../core/errors/errors.ts'
 import { unref } from '../../core/time/host-timers.ts'
+import { fieldsOf, textOf } from '../../store/engine/driver-statement.ts'
+import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
+import type { PgClient } from '../../store/orm/drivers.ts'
 import { transactionEndedError } from '../../store/orm/gate.ts'
-import { type Foreign, refuseStatement } from '../../store/orm/watch.ts'
+import { refuseStatement } from '../../store/orm/watch.ts'
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
 
-/** @throws UNSUPPORTED for postgres.js 3, which sends the statements of a transaction even after its end */
-export function requirePostgresJs4(sql: Foreign): void {
-  if (typeof sql.batch === 'function') return
-  throw new HoldfastError('UNSUPPORTED', {
-    reason:
-      'postgres.js 3 sends statements even after their transaction has ended; run "npm install postgres@4", or use pg',
-  })
+interface PgliteResult {
+  readonly rows: unknown[]
+  readonly affectedRows?: number
 }
 
-export async function queryPostgresJs(
-  root: Foreign,
-  tx: Foreign,
-  { text, values }: AdapterStatement,
-): Promise<AdapterResult> {
-  const result = await tx.unsafe(text, values)
-  if (!root.options.transform.column.from) return { rows: [...result], rowCount: result.count }
-  // Undo `transform: postgres.camel` and its siblings.
-  const toSnake = (name: string) =>
-    name
-      .replace(/(?<!^)[A-Z]/g, '_$&')
-      .replaceAll('-', '_')
-      .toLowerCase()
-  const rename = (row: object) =>
-    Object.fromEntries(Object.entries(row).map(([name, value]) => [toSnake(name), value]))
-  return { rows: [...result].map(rename), rowCount: result.count }
+interface PgliteTransaction {
+  exec(text: string): Promise<PgliteResult[]>
+  query(text: string, values: unknown[]): Promise<PgliteResult>
+}
+
+/** The members of a `pg.Pool` that the guards use. */
+interface PgPool {
+  readonly totalCount: number
+  on(event: 'acquire', listener: (client: PooledClient) => void): void
+  on(event: 'release', listener: (error: unknown, client: PooledClient) => void): void
+}
+
+interface PooledClient extends PgClient {
+  release(error?: unknown): void
+  once(event: 'end', listener: () => void): void
+}
+
+export function isPgPool(pool: unknown): pool is PgPool {
+  return typeof Object(pool).totalCount === 'number'
 }
 
 export async function queryPglite(
-  tx: Foreign,
+  given: unknown,
   { text, values, returnsRows }: AdapterStatement,
 ): Promise<AdapterResult> {
+  const tx = given as PgliteTransaction
   // Only `exec` accepts several statements.
   const { rows, affectedRows = 0 } =
-    values.length === 0 ? (await tx.exec(text)).at(-1) : await tx.query(text, values)
+    values.length === 0 ? ((await tx.exec(text)).at(-1) as PgliteResult) : await tx.query(text, values)
   return { rows, rowCount: returnsRows ? rows.length : affectedRows }
 }
 
@@ -47,38 +50,41 @@ export async function queryPglite(
  * Returns a stand-in for a pooled `pg` client, which the pool hands to others after the transaction. It rejects
  * the statements that `isRefused` selects. Properties that are set on it do not reach the client.
  */
-export function guardPg(client: Foreign, isRefused: (text: string) => boolean): Foreign {
-  function query(config: Foreign, ...rest: Foreign[]): unknown {
-    if (!isRefused(config?.text ?? config)) return client.query(config, ...rest)
+export function guardPg<Client extends Pick<PgClient, 'query'>>(
+  client: Client,
+  isRefused: (text: unknown) => boolean,
+): Client {
+  function query(config: unknown, ...rest: unknown[]): unknown {
+    if (!isRefused(textOf(config))) return client.query(config, ...rest)
     return refuseStatement(config, rest.at(-1))
   }
-  return new Proxy<Foreign>(
-    { query },
-    {
-      getPrototypeOf: () => Object.getPrototypeOf(client),
-      has: (_, key) => key in client,
-      get(own, key) {
-        if (Object.hasOwn(own, key)) return own[key]
-        return typeof client[key] === 'function' && key !== 'constructor'
-          ? client[key].bind(client)
-          : client[key]
-      },
+  return new Proxy({ query } as Client, {
+    getPrototypeOf: () => Object.getPrototypeOf(client),
+    has: (_, key) => key in client,
+    get(own, key) {
+      if (Object.hasOwn(own, key)) return Reflect.get(own, key)
+      const member: unknown = Reflect.get(client, key)
+      return typeof member === 'function' && key !== 'constructor' ? member.bind(client) : member
     },
-  )
+  })
 }
 
 /** Older versions of PGlite do not close a transaction that they roll back. */
-export function revokePglite(tx: Foreign): void {
-  for (const method of ['query', 'exec', 'sql']) tx[method] = () => Promise.reject(transactionEndedError())
+export function revokePglite(tx: unknown): void {
+  const refuse = () => Promise.reject(transactionEndedError())
+  Object.assign(tx as PgliteTransaction, { query: refuse, exec: refuse, sql: refuse })
 }
 
 /**
  * Returns a function that opens another connection to the file of `db`, with the same driver. A callback can
  * await, so on the application's connection its transaction would include the writes of other requests.
  */
-export function reopen(db: Foreign): () => SqliteDatabaseLike {
+export function reopen(connection: unknown): () => SqliteDatabaseLike {
+  const db = connection as SqliteDatabaseLike & {
+    readonly constructor: new (file: string) => SqliteDatabaseLike
+  }
   return () => {
-    const [{ file }] = db.prepare('pragma database_list').all()
+    const [{ file }] = db.prepare('pragma database_list').all() as [{ file: string }]
     if (file) return new db.constructor(file)
     // A database in memory has only this connection. The store must not close it.
     return {
@@ -86,24 +92,24 @@ export function reopen(db: Foreign): () => SqliteDatabaseLike {
       exec: (text) => db.exec(text),
       close() {},
       get inTransaction() {
-        return db.inTransaction ?? db.isTransaction
+        return Boolean(db.inTransaction ?? db.isTransaction)
       },
     }
   }
 }
 
-const watched = new WeakSet<object>()
+const watched = sharedByCopies('lostConnections', () => new WeakSet<object>())
 
 /**
  * MikroORM 7 and Prisma 6 do not release a connection whose COMMIT or ROLLBACK has failed, so each lost
  * connection would shrink their `pg.Pool` for good.
  */
-export function releaseLostConnections(pool: Foreign): void {
-  if (typeof pool?.totalCount !== 'number' || watched.has(pool)) return
+export function releaseLostConnections(pool: unknown): void {
+  if (!isPgPool(pool) || watched.has(pool)) return
   watched.add(pool)
   const inUse = new WeakSet<object>()
-  pool.on('release', (_: unknown, client: object) => inUse.delete(client))
-  pool.on('acquire', (client: Foreign) => {
+  pool.on('release', (_, client) => inUse.delete(client))
+  pool.on('acquire', (client) => {
     inUse.add(client)
     if (watched.has(client)) return
     watched.add(client)
@@ -123,11 +129,12 @@ export function releaseLostConnections(pool: Foreign): void {
 /** How long Prisma gets to release a connection itself, after a COMMIT has failed without losing it. */
 const RELEASE_TIMEOUT_MS = 1_000
 
-function onFailedCommitOfPrisma(client: Foreign, listener: () => void): void {
+function onFailedCommitOfPrisma(client: PooledClient, listener: () => void): void {
   const { query } = client
-  client.query = function (this: unknown, ...given: Foreign[]) {
+  client.query = function (this: unknown, ...given) {
     const result = query.apply(this, given)
-    if (given[0]?.text === 'COMMIT' && given[0].rowMode === 'array') result?.catch?.(listener)
+    const { text, rowMode } = fieldsOf(given[0])
+    if (text === 'COMMIT' && rowMode === 'array') result?.catch?.(listener)
     return result
   }
 }

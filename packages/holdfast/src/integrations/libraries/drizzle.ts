@@ -4,21 +4,41 @@ import { sendThrough } from '../../api/adapter/library-session.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { borrowedClients } from '../../store/engine/borrowed-client.ts'
+import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 import { isBranchEnd } from '../../store/orm/branch-end.ts'
-import { disconnectPg, isSyncSqlite, ofDriver } from '../../store/orm/drivers.ts'
-import { unsupportedDriver } from '../../store/orm/link.ts'
-import type { Foreign } from '../../store/orm/watch.ts'
+import { disconnectPg, isSyncSqlite, ofDriver, type PgClient } from '../../store/orm/drivers.ts'
+import { type Method, membersOf, unsupported } from '../../store/orm/members.ts'
+import type { PgPoolLike } from '../../store/postgres/postgres-client.ts'
 import { controlOf, endsTransaction } from '../../store/sql/control.ts'
 import { findInCallbacks } from './callback-transactions.ts'
-import { guardPg, queryPglite, queryPostgresJs, reopen, requirePostgresJs4, revokePglite } from './drivers.ts'
+import { guardPg, isPgPool, queryPglite, reopen, revokePglite } from './drivers.ts'
 import { watchWrites } from './outside-writes.ts'
-import { endBranchOfPostgresJs, trackSavepoints } from './postgres-js-branch.ts'
+import {
+  endBranchOfPostgresJs,
+  postgresJsOf,
+  queryPostgresJs,
+  trackSavepoints,
+} from './postgres-js-transaction.ts'
 
 const name = 'Drizzle'
 
 interface Drizzle<Tx> {
-  transaction(work: (tx: Tx) => Foreign): unknown
+  transaction(work: (tx: Tx) => never): unknown
   readonly select: unknown
+}
+
+/** The private members of a database and of a transaction. */
+interface Handle {
+  readonly session: Session
+  transaction: Method<Promise<unknown>>
+  /** Only a transaction has it. */
+  readonly rollback?: unknown
+}
+
+/** Sends the statements of its handle to `client`, which is the object of the driver. */
+interface Session {
+  client: object
+  transaction: Method<Promise<unknown>>
 }
 
 /**
@@ -37,25 +57,29 @@ interface Drizzle<Tx> {
  * ```
  */
 export function holdfast<Tx>(db: Drizzle<Tx>, options?: AdapterOptions<NoInfer<Tx>>): Holdfast<Tx> {
-  const { session, rollback } = (db ?? {}) as Foreign
+  const { transaction, select, rollback } = Object(db)
   checkArguments(
     'holdfast',
-    (typeof session?.transaction === 'function' && rollback === undefined) ||
+    (typeof transaction === 'function' && typeof select === 'function' && rollback === undefined) ||
       'the first argument must be the result of drizzle()',
   )
-  const adapter = isSyncSqlite(session.client) ? onSqlite(session) : onPostgres(db, session)
+  const root = membersOf<Handle>(name, db, { session: 'object', transaction: 'function' })
+  // The client of postgres.js is a function, so `driverOf` checks that member.
+  membersOf<Omit<Session, 'client'>>(name, root.session, { transaction: 'function' })
+  const adapter = isSyncSqlite(root.session.client) ? onSqlite(root.session) : onPostgres(root)
   watchWrites(db, db, ['insert', 'update', 'delete', 'transaction'])
-  return connect<Tx>({ ...adapter, name, root: db }, options)
+  return connect({ ...adapter, name, root } as BuiltInAdapter<unknown> as BuiltInAdapter<Tx>, options)
 }
 
-type DriverPart = Omit<BuiltInAdapter<Foreign>, 'name' | 'root'>
+type DriverPart = Omit<BuiltInAdapter<Handle>, 'name' | 'root'>
 
-function onPostgres(db: Foreign, session: Foreign): DriverPart {
+function onPostgres(db: Handle): DriverPart {
+  const { session } = db
   const { client } = session
   const driver = driverOf(client)
   // pg also accepts the name of a prepared statement.
-  const senderOf = (tx: Foreign) =>
-    driver.pool ? (statement: object) => clientOf(tx).query(statement) : sendThrough(driver, tx)
+  const senderOf = (tx: object) =>
+    driver.pool ? (statement: object) => pgOf(tx).query(statement) : sendThrough(driver, tx as Handle)
   const findOwn = findInCallbacks(name, [session, 'transaction', 'transaction'], senderOf)
   return {
     ...driver,
@@ -68,15 +92,16 @@ function onPostgres(db: Foreign, session: Foreign): DriverPart {
 }
 
 function driverOf(
-  client: Foreign,
+  client: object,
 ): Required<Pick<DriverPart, 'database' | 'query'>> &
   Pick<DriverPart, 'pool' | 'libraryPool' | 'guard' | 'endBranch' | 'revoke' | 'disconnect'> {
-  if (typeof client?.unsafe === 'function' && typeof client.options?.transform === 'object') {
-    requirePostgresJs4(client)
+  const { unsafe, options, execProtocol } = Object(client)
+  if (typeof unsafe === 'function' && typeof options?.transform === 'object') {
+    const sql = postgresJsOf(client)
     return {
       database: 'postgres',
-      libraryPool: () => client,
-      query: (tx, statement) => queryPostgresJs(client, clientOf(tx), statement),
+      libraryPool: () => sql,
+      query: (tx, statement) => queryPostgresJs(sql, clientOf(tx), statement),
       guard(tx) {
         trackSavepoints(clientOf(tx))
         return tx
@@ -84,42 +109,42 @@ function driverOf(
       endBranch: (tx) => endBranchOfPostgresJs(clientOf(tx)),
     }
   }
-  if (typeof client?.execProtocol === 'function') {
+  if (typeof execProtocol === 'function') {
     return {
       database: 'pglite',
       query: (tx, statement) => queryPglite(clientOf(tx), statement),
       revoke: (tx) => revokePglite(clientOf(tx)),
     }
   }
-  if (!isPool(client) || !('totalCount' in client)) throw unsupportedDriver(name)
+  if (!isPool(client) || !isPgPool(client)) throw unsupported(name)
   return {
     database: 'postgres',
-    pool: () => client,
-    query: (tx, { text, values }) => clientOf(tx).query(text, values),
+    pool: () => client as object as PgPoolLike,
+    query: (tx, { text, values }) => pgOf(tx).query(text, values),
     guard: guardSession,
     endBranch: (tx) => void endingBranches.add(tx.session),
-    disconnect: (tx) => disconnectPg(clientOf(tx)),
+    disconnect: (tx) => disconnectPg(pgOf(tx)),
   }
 }
 
 /** The pooled client behind each guarded client. */
-const guarded = new WeakMap<object, object>()
+const guarded = sharedByCopies('drizzle.clients', () => new WeakMap<object, object>())
 const endingBranches = new WeakSet<object>()
 
 /** Changes the transaction's own session, which also protects services that find `tx` in their context. */
-function guardSession(tx: Foreign, ends: Ends): unknown {
-  const { client } = tx.session
+function guardSession(tx: Handle, ends: Ends): Handle {
+  const client = tx.session.client as PgClient
   if (guarded.has(client)) return tx
   let isReleased = false
   // Drizzle sends its COMMIT and ROLLBACK through the same session.
-  const isRefused = (text: string) =>
+  const isRefused = (text: unknown) =>
     isReleased ||
     (endingBranches.has(tx.session) && !isBranchEnd(text, { isReleased: ends.callback() })) ||
     (ends.transaction() && !endsTransaction(controlOf(text, 'postgres')))
   tx.session.client = Object.assign(guardPg(client, isRefused), {
     release(error: unknown) {
       isReleased = true
-      client.release(error)
+      client.release?.(error)
     },
   })
   guarded.set(tx.session.client, client)
@@ -131,7 +156,7 @@ function guardSession(tx: Foreign, ends: Ends): unknown {
  * starts a callback that never ends, and drops Drizzle's BEGIN. If that BEGIN does not arrive here, this
  * version of Drizzle would send the application's statements elsewhere too, and it is refused.
  */
-function lendPg(session: Foreign, client: object): Promise<unknown> {
+function lendPg(session: Session, client: object): Promise<Handle> {
   let hasBegun = false
   const copy = copyOf(session, {
     async query() {
@@ -140,9 +165,10 @@ function lendPg(session: Foreign, client: object): Promise<unknown> {
     },
   })
   return new Promise((resolve, reject) => {
-    const capture = (tx: Foreign) => {
+    const capture = (tx: Handle) => {
       copy.client = client
-      if (!hasBegun || clientOf(tx) !== client) throw unsupportedDriver(name)
+      if (!hasBegun || clientOf(tx) !== client)
+        throw unsupported(name, 'its transaction does not use the connection of its session')
       resolve(tx)
       return new Promise(() => {})
     }
@@ -150,7 +176,7 @@ function lendPg(session: Foreign, client: object): Promise<unknown> {
   })
 }
 
-function onSqlite(session: Foreign): DriverPart {
+function onSqlite(session: Session): DriverPart {
   return {
     database: 'sqlite',
     open: reopen(session.client),
@@ -160,10 +186,11 @@ function onSqlite(session: Foreign): DriverPart {
       copyOf(session, client).transaction((tx: unknown) => {
         lent = tx
       })
-      if (clientOf(lent) !== client) throw unsupportedDriver(name)
-      return lent
+      if (clientOf(lent) !== client)
+        throw unsupported(name, 'its transaction does not use the connection of its session')
+      return lent as Handle
     },
-    find(tx: Foreign) {
+    find(tx: Partial<Handle>) {
       const client = clientOf(tx)
       const isOwn = client === session.client || borrowedClients.has(client)
       return isOwn && typeof tx.rollback === 'function' ? { client } : undefined
@@ -172,11 +199,16 @@ function onSqlite(session: Foreign): DriverPart {
 }
 
 /** The copy keeps the schema, the casing, the logger and the cache. */
-function copyOf(session: Foreign, client: object): Foreign {
+function copyOf(session: Session, client: object): Session {
   return Object.assign(Object.create(Object.getPrototypeOf(session)), session, { client })
 }
 
-function clientOf(tx: Foreign): Foreign {
-  const client = tx?.session?.client
+/** The result is undefined if `tx` is not a handle, and then matches no client. */
+function clientOf(tx: unknown): object {
+  const client = (tx as Partial<Handle> | undefined)?.session?.client as object
   return guarded.get(client) ?? client
+}
+
+function pgOf(tx: unknown): PgClient {
+  return clientOf(tx) as PgClient
 }

@@ -3,7 +3,6 @@ import type { AdapterOptions } from '../../api/adapter/adapter.ts'
 import { connect, poolWithSize } from '../../api/adapter/from-adapter.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
-import type { Foreign } from '../../store/orm/watch.ts'
 import { databaseOfKnex, ofKnex, queryKnex } from './knex-transaction.ts'
 import { isNew, isWrite, noteWrite } from './outside-writes.ts'
 
@@ -31,7 +30,7 @@ export function holdfast(knex: Knex, options?: AdapterOptions<Knex.Transaction>)
   if (isNew(knex)) {
     // In older versions, `__knexTxId` stays on a connection after its transaction has ended.
     const inTransaction = new Set<string>()
-    knex.on('query', ({ sql, __knexUid: connection }: Foreign) => {
+    knex.on('query', ({ sql, __knexUid: connection }: { sql: string; __knexUid: string }) => {
       if (/^begin\b/i.test(sql)) inTransaction.add(connection)
       else if (/^(?:commit|rollback);?$/i.test(sql)) inTransaction.delete(connection)
       else if (!inTransaction.has(connection) && isWrite(sql)) noteWrite(knex)
@@ -47,9 +46,9 @@ export function holdfast(knex: Knex, options?: AdapterOptions<Knex.Transaction>)
       libraryPool: () => poolWithSize(knex.client, knex.client.pool?.max),
       transaction: (work) => knex.transaction(work),
       query: queryKnex,
-      clientOf: (trx: Foreign) => trx.client.acquireConnection(),
+      clientOf: (trx) => trx.client.acquireConnection(),
       handleOf: (tx) => tx,
-      find: (tx: Foreign) =>
+      find: (tx: Partial<Knex.Transaction>) =>
         tx.client?.config && tx.client.config.connection === connection ? ofKnex(tx) : undefined,
     },
     options,

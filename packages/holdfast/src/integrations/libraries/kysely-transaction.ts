@@ -1,88 +1,148 @@
 import type { AdapterResult, AdapterStatement, Ends } from '../../api/adapter/adapter.ts'
+import { isHoldfastError } from '../../core/errors/errors.ts'
 import { deferred } from '../../core/time/deferred.ts'
+import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 import { transactionEndedError } from '../../store/orm/gate.ts'
-import {
-  type DetectedTransaction,
-  type LibraryLink,
-  noTransaction,
-  unsupportedDriver,
-} from '../../store/orm/link.ts'
-import { type Foreign, watch } from '../../store/orm/watch.ts'
+import { type DetectedTransaction, type LibraryLink, noTransaction } from '../../store/orm/link.ts'
+import { type Method, membersOf, unsupported } from '../../store/orm/members.ts'
+import { watch } from '../../store/orm/watch.ts'
 import type { DialectName } from '../../store/sql/dialect.ts'
 
 const library = 'Kysely'
+
+/** The members of the root, of a transaction and of a savepoint. `getExecutor` is private. */
+export interface KyselyHandle {
+  readonly isTransaction: boolean
+  getExecutor(): Executor
+  withoutPlugins(): { executeQuery(query: object): Promise<QueryResult> }
+  /** Only a controlled transaction has the remaining members. */
+  readonly isCommitted?: boolean
+  readonly isRolledBack?: boolean
+  savepoint?(name: string): { execute(): Promise<KyselyHandle> }
+}
+
+/** Every statement of a handle passes its executor. */
+interface Executor extends Record<(typeof COPYING)[number], Method<Executor>> {
+  readonly adapter: { readonly supportsReturning: boolean }
+  compileQuery(node: object, id: object): { readonly sql: string }
+  executeQuery: Method<Promise<unknown>>
+  provideConnection(use: (connection: unknown) => unknown, ...rest: unknown[]): Promise<unknown>
+}
+
+interface QueryResult {
+  readonly rows?: unknown[]
+  readonly numAffectedRows?: bigint
+}
+
+/** `tx.withSchema(…)` and its siblings copy the executor with these methods. */
+const COPYING = ['withPlugin', 'withPlugins', 'withPluginAtFront', 'withoutPlugins'] as const
+const QUERY_ID = { queryId: 'holdfast' }
+
+const refuse = (): Promise<never> => Promise.reject(transactionEndedError())
+
+/** Stands in for the connection of a transaction that has ended. */
+const ENDED_CONNECTION = {
+  executeQuery: refuse,
+  async *streamQuery() {
+    yield await refuse()
+  },
+}
 
 interface KyselyLink extends LibraryLink {
   /** A copy of `gate.ends` from when the link was created. If they differ, the transaction has ended. */
   readonly ends: number
 }
 
-const links = new WeakMap<object, KyselyLink | Promise<KyselyLink>>()
-const ended = new WeakSet<object>()
-const classes = new WeakSet<object>()
+const links = sharedByCopies('kysely.links', () => new WeakMap<object, KyselyLink | Promise<KyselyLink>>())
+const ended = sharedByCopies('kysely.ended', () => new WeakSet<object>())
+const classes = sharedByCopies('kysely.classes', () => new WeakSet<object>())
 
-export function databaseOfKysely(db: Foreign): 'postgres' | 'sqlite' {
-  const { adapter } = db.getExecutor()
-  if (!adapter.supportsReturning) throw unsupportedDriver(library)
-  return adapter.supportsTransactionalDdl && !/sqlite/i.test(adapter.constructor.name) ? 'postgres' : 'sqlite'
+function executorOf(handle: unknown): Executor {
+  const db = membersOf<KyselyHandle>(library, handle, {
+    isTransaction: 'boolean',
+    getExecutor: 'function',
+    withoutPlugins: 'function',
+  })
+  return membersOf<Executor>(library, db.getExecutor(), {
+    adapter: 'object',
+    compileQuery: 'function',
+    executeQuery: 'function',
+    provideConnection: 'function',
+    withPlugin: 'function',
+    withPlugins: 'function',
+    withPluginAtFront: 'function',
+    withoutPlugins: 'function',
+  })
+}
+
+/** Recognizes the database by the way in which its dialect writes a name and a parameter. */
+export function databaseOfKysely(db: unknown): DialectName {
+  const executor = executorOf(db)
+  const parameters = [
+    { kind: 'IdentifierNode', name: 'a' },
+    { kind: 'ValueNode', value: 1 },
+  ]
+  const { sql } = executor.compileQuery(
+    { kind: 'RawNode', sqlFragments: ['', '=', ''], parameters },
+    QUERY_ID,
+  )
+  if (executor.adapter.supportsReturning && sql === '"a"=$1') return 'postgres'
+  if (executor.adapter.supportsReturning && sql === '"a"=?') return 'sqlite'
+  throw unsupported(library)
 }
 
 /** Bypasses Kysely's plugins, because they may rename the columns that Holdfast reads. */
-export async function queryKysely(trx: Foreign, { text, values }: AdapterStatement): Promise<AdapterResult> {
+export async function queryKysely(
+  trx: KyselyHandle,
+  { text, values }: AdapterStatement,
+): Promise<AdapterResult> {
   return resultOf(await trx.withoutPlugins().executeQuery(compiled(text, values)))
 }
 
 function compiled(sql: string, parameters: readonly unknown[]): object {
   const query = { kind: 'RawNode', sqlFragments: [sql], parameters: [] }
-  return { sql, parameters, query, queryId: { queryId: 'holdfast' } }
+  return { sql, parameters, query, queryId: QUERY_ID }
 }
 
-function resultOf({ rows = [], numAffectedRows }: Foreign): AdapterResult {
+function resultOf({ rows = [], numAffectedRows }: QueryResult): AdapterResult {
   return { rows, rowCount: Number(numAffectedRows ?? rows.length) }
 }
 
-export function guardKysely(trx: Foreign, ends: Ends): Foreign {
-  const executor = trx.getExecutor()
-  // In newer Kysely versions, the executor itself rejects statements after the transaction has ended.
-  if (executor.constructor.name === 'DefaultQueryExecutor') guardExecutor(executor, ends)
-  if (typeof trx.savepoint === 'function') guardSavepoints(trx, ends)
+/** Newer versions refuse late statements themselves, but nothing tells them apart reliably. */
+export function guardKysely(trx: KyselyHandle, ends: Ends): KyselyHandle {
+  guardExecutor(executorOf(trx), ends)
+  if (trx.savepoint === undefined) return trx
+  // A savepoint of a controlled transaction, as MikroORM uses it, does not notice the end of that transaction.
+  trx.savepoint = (name) => ({
+    async execute() {
+      if (ends.transaction()) throw transactionEndedError()
+      return guardKysely(await Object.getPrototypeOf(trx).savepoint.call(trx, name).execute(), ends)
+    },
+  })
   return trx
 }
 
-/** A savepoint of a controlled transaction, as MikroORM uses it, does not notice the end of that transaction. */
-function guardSavepoints(trx: Foreign, ends: Ends): void {
-  trx.savepoint = (name: string) => ({
-    async execute() {
-      if (ends.transaction()) throw transactionEndedError()
-      const nested = await Object.getPrototypeOf(trx).savepoint.call(trx, name).execute()
-      const executor = guardExecutor(nested.getExecutor(), ends)
-      // This executor is a wrapper, whose queries do not pass its own `provideConnection`.
-      const { executeQuery } = executor
-      executor.executeQuery = (...given: unknown[]) =>
-        ends.transaction() ? Promise.reject(transactionEndedError()) : executeQuery.apply(executor, given)
-      guardSavepoints(nested, ends)
-      return nested
-    },
-  })
-}
-
-function guardExecutor(executor: Foreign, ends: Ends): Foreign {
-  const original = Object.getPrototypeOf(executor)
-  // A statement may wait for the connection, so the check comes when it is the statement's turn.
-  executor.provideConnection = (use: (connection: unknown) => unknown) =>
-    original.provideConnection.call(executor, (connection: unknown) =>
-      ends.transaction() ? Promise.reject(transactionEndedError()) : use(connection),
+function guardExecutor(executor: Executor, ends: Ends): Executor {
+  const original: Executor = Object.getPrototypeOf(executor)
+  // A statement may wait for the connection, so the check comes when it is the statement's turn. The request itself must
+  // succeed: MikroORM makes one before its ROLLBACK, and would never release the connection otherwise.
+  executor.provideConnection = (use, ...rest) =>
+    original.provideConnection.call(
+      executor,
+      (connection) => use(ends.transaction() ? ENDED_CONNECTION : connection),
+      ...rest,
     )
-  // `tx.withSchema(…)` and its siblings copy the executor.
-  for (const method of ['withPlugin', 'withPlugins', 'withPluginAtFront', 'withoutPlugins'])
-    executor[method] = (...given: unknown[]) => guardExecutor(original[method].apply(executor, given), ends)
+  // Some executors wrap another one, and their queries do not pass their own `provideConnection`.
+  executor.executeQuery = (...given) =>
+    ends.transaction() ? refuse() : original.executeQuery.apply(executor, given)
+  for (const method of COPYING)
+    executor[method] = (...given) => guardExecutor(original[method].apply(executor, given), ends)
   return executor
 }
 
-export function ofKysely(trx: Foreign): DetectedTransaction {
+export function ofKysely(trx: KyselyHandle, dialect: DialectName): DetectedTransaction {
   if (!trx.isTransaction || trx.isCommitted || trx.isRolledBack || ended.has(trx))
     throw noTransaction(library)
-  const dialect = databaseOfKysely(trx)
   trackTransactionEnds(trx)
   return {
     link() {
@@ -94,11 +154,12 @@ export function ofKysely(trx: Foreign): DetectedTransaction {
 }
 
 /** Kysely provides the connection synchronously, unless one of the application's statements is running. */
-function requestLink(trx: Foreign, dialect: DialectName): KyselyLink | Promise<KyselyLink> {
+function requestLink(trx: KyselyHandle, dialect: DialectName): KyselyLink | Promise<KyselyLink> {
   const late = deferred<KyselyLink>()
   links.set(trx, late.promise)
   // Newer Kysely versions delay COMMIT while this callback runs, so a pending `publish` can still join.
-  async function arrive(connection: Foreign): Promise<void> {
+  async function arrive(connection: unknown): Promise<void> {
+    if (connection === ENDED_CONNECTION) throw noTransaction(library)
     const link = linkTo(connection, dialect)
     links.set(trx, link)
     late.resolve(link)
@@ -107,7 +168,7 @@ function requestLink(trx: Foreign, dialect: DialectName): KyselyLink | Promise<K
     trx
       .getExecutor()
       .provideConnection(arrive)
-      .catch(() => late.reject(noTransaction(library)))
+      .catch((error) => late.reject(isHoldfastError(error, 'UNSUPPORTED') ? error : noTransaction(library)))
   } catch {
     ended.add(trx)
     throw noTransaction(library)
@@ -115,14 +176,15 @@ function requestLink(trx: Foreign, dialect: DialectName): KyselyLink | Promise<K
   return links.get(trx) ?? late.promise
 }
 
-function linkTo(connection: Foreign, dialect: DialectName): KyselyLink {
+function linkTo(given: unknown, dialect: DialectName): KyselyLink {
+  const connection = membersOf<{ executeQuery: Method }>(library, given, { executeQuery: 'function' })
   const { gate, direct } = watch(connection, 'executeQuery', dialect)
   return {
     library,
     gate,
     ends: gate.ends,
     isUncertain: dialect === 'postgres',
-    send: async ({ text, values }) => resultOf(await direct(compiled(text, values))),
+    send: async ({ text, values }) => resultOf((await direct(compiled(text, values))) as QueryResult),
   }
 }
 
@@ -130,12 +192,16 @@ function linkTo(connection: Foreign, dialect: DialectName): KyselyLink {
  * Patches Kysely to record when a transaction ends, and to delay COMMIT until `requestLink` has its
  * connection. Older versions do not do this themselves.
  */
-export function trackTransactionEnds(example: Foreign): void {
+export function trackTransactionEnds(example: KyselyHandle): void {
   let kysely = Object.getPrototypeOf(example)
   while (Object.getPrototypeOf(kysely).getExecutor !== undefined) kysely = Object.getPrototypeOf(kysely)
   if (classes.has(kysely)) return
+  const builder = membersOf<{ execute(work: (trx: object) => unknown): Promise<unknown> }>(
+    library,
+    Object.getPrototypeOf(kysely.transaction.call(example)),
+    { execute: 'function' },
+  )
   classes.add(kysely)
-  const builder = Object.getPrototypeOf(kysely.transaction.call(example))
   const { execute } = builder
   builder.execute = async function (this: unknown, work: (trx: object) => unknown) {
     let opened: object | undefined

@@ -2,11 +2,11 @@ import type { AdapterOptions } from '../../api/adapter/adapter.ts'
 import { connect } from '../../api/adapter/from-adapter.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
-import type { Foreign } from '../../store/orm/watch.ts'
 import { hiddenClient, withHiddenClient } from './hidden-client.ts'
 import {
   databaseOfKysely,
   guardKysely,
+  type KyselyHandle,
   ofKysely,
   queryKysely,
   trackTransactionEnds,
@@ -36,13 +36,15 @@ const hf = holdfast(db, { pool })`
  * ```
  */
 export function holdfast<Tx>(db: Kysely<Tx>, options?: AdapterOptions<NoInfer<Tx>>): Holdfast<Tx> {
-  const root: Foreign = db
+  const { transaction, selectFrom, isTransaction } = Object(db)
   checkArguments(
     'holdfast',
-    (typeof root?.getExecutor === 'function' && !root.isTransaction) || 'the first argument must be a Kysely',
+    (typeof transaction === 'function' && typeof selectFrom === 'function' && !isTransaction) ||
+      'the first argument must be a Kysely',
   )
+  const database = databaseOfKysely(db)
+  const root = db as Kysely<Tx> & KyselyHandle
   const { adapter } = root.getExecutor()
-  const database = databaseOfKysely(root)
   trackTransactionEnds(root)
   watchWrites(root, root, ['insertInto', 'updateTable', 'deleteFrom', 'mergeInto', 'transaction'])
   return connect<Tx>(
@@ -52,9 +54,10 @@ export function holdfast<Tx>(db: Kysely<Tx>, options?: AdapterOptions<NoInfer<Tx
       root,
       transaction: (work) => withHiddenClient(options?.pool, work, (run) => db.transaction().execute(run)),
       clientOf: hiddenClient,
-      query: queryKysely,
-      guard: guardKysely,
-      find: (tx: Foreign) => (tx.getExecutor?.().adapter === adapter ? ofKysely(tx) : undefined),
+      query: (tx, statement) => queryKysely(tx as KyselyHandle, statement),
+      guard: (tx, ends) => guardKysely(tx as KyselyHandle, ends) as Tx,
+      find: (tx: Partial<KyselyHandle>) =>
+        tx.getExecutor?.().adapter === adapter ? ofKysely(tx as KyselyHandle, database) : undefined,
       poolExample: POOL_EXAMPLE,
     },
     options,

@@ -1,15 +1,33 @@
-import type { AdapterOptions } from '../../api/adapter/adapter.ts'
+import type { AdapterOptions, BuiltInAdapter } from '../../api/adapter/adapter.ts'
 import { connect, poolWithSize } from '../../api/adapter/from-adapter.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
-import { noTransaction, unsupportedDriver } from '../../store/orm/link.ts'
-import type { Foreign } from '../../store/orm/watch.ts'
-import { releaseLostConnections } from './drivers.ts'
+import { noTransaction } from '../../store/orm/link.ts'
+import { membersOf, unsupported } from '../../store/orm/members.ts'
+import { isPgPool, releaseLostConnections } from './drivers.ts'
 import { hiddenClient, withHiddenClient } from './hidden-client.ts'
-import { ofKnex, queryKnex } from './knex-transaction.ts'
-import { guardKysely, ofKysely, queryKysely } from './kysely-transaction.ts'
+import { type KnexTransaction, ofKnex, queryKnex } from './knex-transaction.ts'
+import { guardKysely, type KyselyHandle, ofKysely, queryKysely } from './kysely-transaction.ts'
 
 const name = 'MikroORM'
+
+/** The members of an entity manager that the guards use. */
+interface Manager {
+  readonly config: { get(option: string): PoolOptions | undefined }
+  getDriver(): object
+  getPlatform(): { getSchemaHelper(): { disableForeignKeysSQL?(): string } | undefined }
+  getConnection(): { getNativeClient?(): unknown }
+  /** Returns the transaction of Knex (MikroORM 6) or of Kysely (MikroORM 7). */
+  getTransactionContext(): KnexTransaction | KyselyHandle | undefined
+  fork(options: object): Manager
+  transactional(work: (em: Manager) => Promise<void>): Promise<unknown>
+  flush(): Promise<void>
+}
+
+interface PoolOptions {
+  readonly max?: number
+  readonly pool?: PoolOptions
+}
 
 /**
  * Connects Holdfast to MikroORM 6.4 to 7, on PostgreSQL or better-sqlite3. Does no I/O.
@@ -28,69 +46,79 @@ export function holdfast<Em extends { transactional: unknown }>(
   orm: { readonly em: Em },
   options?: AdapterOptions<NoInfer<Em>>,
 ): Holdfast<Em> {
-  const root: Foreign = orm?.em
   checkArguments(
     'holdfast',
-    typeof root?.transactional === 'function' || 'the first argument must be a MikroORM',
+    typeof orm?.em?.transactional === 'function' || 'the first argument must be a MikroORM',
   )
+  const root = membersOf<Manager>(name, orm.em, {
+    config: 'object',
+    getDriver: 'function',
+    getPlatform: 'function',
+    getConnection: 'function',
+    getTransactionContext: 'function',
+    fork: 'function',
+    transactional: 'function',
+    flush: 'function',
+  })
   const driver = root.getDriver()
-  const database = databaseOf(driver)
-  return connect<Foreign>(
-    {
-      name,
-      database,
-      root,
-      libraryPool: () => poolWithSize(driver, poolSizeOf(root.config)),
-      async transaction(work) {
-        const pool = database === 'postgres' && (await root.getConnection().getNativeClient?.())
-        releaseLostConnections(pool)
-        return withHiddenClient(pool, work, (run) =>
-          root.fork({ disableContextResolution: true }).transactional(run),
-        )
-      },
-      clientOf: (em) =>
-        isKysely(contextOf(em)) ? hiddenClient(em) : contextOf(em).client.acquireConnection(),
-      query(em, statement) {
-        const trx = contextOf(em)
-        return isKysely(trx) ? queryKysely(trx, statement) : queryKnex(trx, statement)
-      },
-      handleOf: (em) => (isKysely(contextOf(em)) ? undefined : contextOf(em)),
-      flush: (em) => em.flush(),
-      guard(em, ends) {
-        if (isKysely(contextOf(em))) guardKysely(contextOf(em), ends)
-        return em
-      },
-      find(em: Foreign) {
-        if (em.getDriver?.() !== driver) return undefined
-        const trx = contextOf(em)
-        return isKysely(trx) ? ofKysely(trx) : ofKnex(trx)
-      },
+  const database = databaseOf(root)
+  const adapter: BuiltInAdapter<Manager> = {
+    name,
+    database,
+    root,
+    libraryPool: () => poolWithSize(driver, poolSizeOf(root)),
+    async transaction(work) {
+      const pool = database === 'postgres' ? await root.getConnection().getNativeClient?.() : undefined
+      if (pool !== undefined && !isPgPool(pool)) throw unsupported(name)
+      releaseLostConnections(pool)
+      return withHiddenClient(pool, work, (run) =>
+        root.fork({ disableContextResolution: true }).transactional(run),
+      )
     },
-    options,
-  )
+    clientOf(em) {
+      const trx = contextOf(em)
+      return isKysely(trx) ? hiddenClient(em) : trx.client.acquireConnection()
+    },
+    query(em, statement) {
+      const trx = contextOf(em)
+      return isKysely(trx) ? queryKysely(trx, statement) : queryKnex(trx, statement)
+    },
+    handleOf: (em) => (isKysely(contextOf(em)) ? undefined : contextOf(em)),
+    flush: (em) => em.flush(),
+    guard(em, ends) {
+      const trx = contextOf(em)
+      if (isKysely(trx)) guardKysely(trx, ends)
+      return em
+    },
+    find(em: Partial<Manager>) {
+      if (em.getDriver?.() !== driver) return undefined
+      const trx = contextOf(em as Manager)
+      return isKysely(trx) ? ofKysely(trx, database) : ofKnex(trx)
+    },
+  }
+  return connect(adapter as BuiltInAdapter<unknown> as BuiltInAdapter<Em>, options)
 }
 
 /** The driver's options go to Knex (MikroORM 6) or to pg (MikroORM 7). Both open ten connections by default. */
-function poolSizeOf(config: Foreign): number {
+function poolSizeOf({ config }: Manager): number {
   const ofDriver = config.get('driverOptions')
   return ofDriver?.pool?.max ?? ofDriver?.max ?? config.get('pool')?.max ?? 10
 }
 
-function databaseOf(driver: object): 'postgres' | 'sqlite' {
-  for (let kind = Object.getPrototypeOf(driver); kind !== null; kind = Object.getPrototypeOf(kind)) {
-    if (kind.constructor.name === 'PostgreSqlDriver') return 'postgres'
-    if (/^(?:Better)?SqliteDriver$/.test(kind.constructor.name)) return 'sqlite'
-  }
-  throw unsupportedDriver(name)
+/** Recognizes the database by a statement that differs in each dialect. */
+function databaseOf(em: Manager): 'postgres' | 'sqlite' {
+  const statement = em.getPlatform().getSchemaHelper()?.disableForeignKeysSQL?.() ?? ''
+  if (statement.includes('session_replication_role')) return 'postgres'
+  if (statement.startsWith('pragma ')) return 'sqlite'
+  throw unsupported(name)
 }
 
-/** Returns the transaction of Knex (MikroORM 6) or of Kysely (MikroORM 7). */
-function contextOf(em: Foreign): Foreign {
+function contextOf(em: Manager): KnexTransaction | KyselyHandle {
   const trx = em.getTransactionContext()
   if (trx === undefined) throw noTransaction(name)
   return trx
 }
 
-function isKysely(trx: Foreign): boolean {
-  return typeof trx?.getExecutor === 'function'
+function isKysely(trx: KnexTransaction | KyselyHandle): trx is KyselyHandle {
+  return 'selectFrom' in trx
 }

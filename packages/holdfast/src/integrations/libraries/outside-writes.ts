@@ -4,14 +4,16 @@
  */
 
 import { usersFrames } from '../../core/diagnostics/users-frames.ts'
+import { textOf } from '../../store/engine/driver-statement.ts'
+import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 import { engineOf } from '../../store/orm/engine-of.ts'
-import type { Foreign } from '../../store/orm/watch.ts'
+import { originalOf } from '../../store/orm/members.ts'
 import { enclosingScopes } from '../../store/transaction/enclosing-scope.ts'
 
 const MAX_FRAMES = 50
 const WRITE = /^\s*(?:insert|update|delete|merge)\b/i
 
-const wrapped = new WeakSet<object>()
+const wrapped = sharedByCopies('writes', () => new WeakSet<object>())
 const reported = new WeakMap<object, Set<string>>()
 
 /** Returns true the first time that it sees `target`, so that a second `holdfast(db)` adds no listeners. */
@@ -19,30 +21,29 @@ export function isNew(target: object): boolean {
   return !wrapped.has(target) && Boolean(wrapped.add(target))
 }
 
-export function isWrite(statement: Foreign): boolean {
-  return WRITE.test(statement?.text ?? statement)
+export function isWrite(statement: unknown): boolean {
+  return WRITE.test(String(textOf(statement)))
 }
 
 /** Wraps public methods of `target`. A call is a write if `writes` accepts its first argument. */
 export function watchWrites(
   root: object,
-  target: Foreign,
+  target: object,
   methods: readonly string[],
   writes: (first: unknown) => boolean = () => true,
 ): void {
   if (!isNew(target)) return
-  for (const method of methods.filter((name) => typeof target[name] === 'function')) {
-    const own = Object.hasOwn(target, method) ? target[method] : undefined
+  for (const method of methods.filter((name) => typeof Reflect.get(target, name) === 'function')) {
+    const original = originalOf(target, method)
     function value(this: unknown, ...given: unknown[]): unknown {
       if (enclosingScopes().length > 0 && writes(given[0])) noteWrite(root)
-      // Look up the method on every call, because a tracing library might patch the prototype later.
-      return (own ?? Object.getPrototypeOf(target)[method]).apply(this, given)
+      return original(this, given)
     }
     Object.defineProperty(target, method, {
       value,
       writable: true,
       configurable: true,
-      enumerable: own !== undefined,
+      enumerable: Object.hasOwn(target, method),
     })
   }
 }

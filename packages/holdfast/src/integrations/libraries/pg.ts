@@ -4,12 +4,13 @@ import { connect, isPool } from '../../api/adapter/from-adapter.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { borrowedClients } from '../../store/engine/borrowed-client.ts'
+import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 import { disconnectPg, ofDriver } from '../../store/orm/drivers.ts'
 import type { PgPoolLike } from '../../store/postgres/postgres-client.ts'
 import { guardPg } from './drivers.ts'
 import { isWrite, watchWrites } from './outside-writes.ts'
 
-const clientsOfPool = new WeakMap<object, WeakSet<object>>()
+const clientsOfPool = sharedByCopies('clientsOfPool', () => new WeakMap<object, WeakSet<object>>())
 
 /**
  * Connects Holdfast to a `pg.Pool`. Does no I/O.

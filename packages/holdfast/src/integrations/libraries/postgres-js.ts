@@ -5,8 +5,12 @@ import { sendThrough } from '../../api/adapter/library-session.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { findInCallbacks } from './callback-transactions.ts'
-import { queryPostgresJs, requirePostgresJs4 } from './drivers.ts'
-import { endBranchOfPostgresJs, trackSavepoints } from './postgres-js-branch.ts'
+import {
+  endBranchOfPostgresJs,
+  postgresJsOf,
+  queryPostgresJs,
+  trackSavepoints,
+} from './postgres-js-transaction.ts'
 
 /**
  * Connects Holdfast to postgres.js 4. Does no I/O.
@@ -31,11 +35,11 @@ export function holdfast<Types extends Record<string, unknown>>(
     (typeof sql?.begin === 'function' && typeof sql.end === 'function') ||
       'the first argument must be the result of postgres()',
   )
-  requirePostgresJs4(sql)
+  const root = postgresJsOf(sql)
   const name = 'postgres.js'
   const driver = {
     database: 'postgres',
-    query: (tx: unknown, statement: AdapterStatement) => queryPostgresJs(sql, tx, statement),
+    query: (tx: unknown, statement: AdapterStatement) => queryPostgresJs(root, tx, statement),
   } as const
   return connect<TransactionSql<Types>>(
     {

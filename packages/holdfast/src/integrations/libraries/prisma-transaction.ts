@@ -1,14 +1,68 @@
 import type { AdapterResult, AdapterStatement } from '../../api/adapter/adapter.ts'
 import type { SendToDriver } from '../../store/engine/engine.ts'
+import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 import { isBranchEnd } from '../../store/orm/branch-end.ts'
 import { driverErrorOf } from '../../store/orm/driver-error.ts'
 import { CommitGate, transactionEndedError } from '../../store/orm/gate.ts'
 import { type DetectedTransaction, noTransaction } from '../../store/orm/link.ts'
-import type { Foreign } from '../../store/orm/watch.ts'
+import { membersOf, unsupported } from '../../store/orm/members.ts'
 import { type Control, controlOf, endsTransaction, returnsRows } from '../../store/sql/control.ts'
 
 const library = 'Prisma'
 const SCOPE = Symbol.for('prisma.client.transaction.scope_context')
+const ID = Symbol.for('prisma.client.transaction.id')
+
+/** The members of a client and of its transactions. Those with an underscore or a symbol are private. */
+export interface PrismaHandle {
+  readonly _activeProvider: string
+  readonly _engine: Engine
+  readonly _requestHandler: RequestHandler
+  /** Prisma 7 has this member, and Prisma 6 the next. */
+  readonly [SCOPE]?: {
+    readonly txId?: string
+    readonly scopeId?: string
+    readonly scopeState?: { readonly stack?: unknown[] }
+  }
+  readonly [ID]?: string
+  $executeRawUnsafe(text: string, ...values: unknown[]): PromiseLike<number>
+  $queryRawUnsafe(text: string, ...values: unknown[]): PromiseLike<unknown[]>
+}
+
+type Action = 'start' | 'commit' | 'rollback'
+
+interface Engine {
+  transaction(
+    action: Action,
+    headers: unknown,
+    about?: { readonly id?: string; readonly newTxId?: string },
+  ): Promise<unknown>
+}
+
+interface RequestHandler {
+  request(request: {
+    readonly transaction?: { readonly id?: string }
+    readonly protocolQuery: { readonly query: { readonly arguments?: { readonly query?: unknown } } }
+  }): Promise<unknown>
+}
+
+export function prismaOf(client: unknown): PrismaHandle {
+  const prisma = membersOf<PrismaHandle>(library, client, {
+    _activeProvider: 'string',
+    _engine: 'object',
+    _requestHandler: 'object',
+    $executeRawUnsafe: 'function',
+    $queryRawUnsafe: 'function',
+  })
+  membersOf<Engine>(library, prisma._engine, { transaction: 'function' })
+  membersOf<RequestHandler>(library, prisma._requestHandler, { request: 'function' })
+  return prisma
+}
+
+/** Returns a transaction that Prisma has just opened. @throws UNSUPPORTED if Holdfast cannot follow it */
+export function identified(tx: PrismaHandle): PrismaHandle {
+  if (idOf(tx) === undefined) throw unsupported(library, 'its transactions have no id')
+  return tx
+}
 
 interface Open {
   readonly gate: CommitGate
@@ -21,7 +75,7 @@ interface Open {
 }
 
 export async function queryPrisma(
-  tx: Foreign,
+  tx: PrismaHandle,
   { text, values, returnsRows }: AdapterStatement,
 ): Promise<AdapterResult> {
   // Prisma cannot read the type `void`, which these functions return.
@@ -32,11 +86,11 @@ export async function queryPrisma(
 }
 
 /** Prisma hides its connection, so Holdfast sends raw queries and intercepts COMMIT in Prisma's engine. */
-export function ofPrisma(tx: Foreign, dialect: 'postgres' | 'sqlite'): DetectedTransaction {
+export function ofPrisma(tx: PrismaHandle, dialect: 'postgres' | 'sqlite'): DetectedTransaction {
   const scope = tx[SCOPE]
   const id = idOf(tx)
   const stack: unknown[] | undefined = scope?.scopeState?.stack
-  if (id === undefined || stack?.includes(scope.scopeId) === false) throw noTransaction(library)
+  if (id === undefined || stack?.includes(scope?.scopeId) === false) throw noTransaction(library)
   const transactions = transactionsOf(tx)
   const open = transactions.get(id) ?? {
     gate: new CommitGate(),
@@ -49,7 +103,7 @@ export function ofPrisma(tx: Foreign, dialect: 'postgres' | 'sqlite'): DetectedT
     try {
       return await queryPrisma(tx, { text, values: [...values], returnsRows: returnsRows(text, dialect) })
     } catch (error) {
-      if ((error as Foreign).code !== 'P2028') throw driverErrorOf(error)
+      if ((error as { code?: string }).code !== 'P2028') throw driverErrorOf(error)
       transactions.delete(id)
       throw Object.assign(noTransaction(library), { cause: error })
     }
@@ -57,11 +111,11 @@ export function ofPrisma(tx: Foreign, dialect: 'postgres' | 'sqlite'): DetectedT
   return { link: () => ({ library, gate: open.gate, send }) }
 }
 
-function idOf(tx: Foreign): Foreign {
-  return tx[SCOPE]?.txId ?? tx[Symbol.for('prisma.client.transaction.id')]
+function idOf(tx: PrismaHandle): string | undefined {
+  return tx[SCOPE]?.txId ?? tx[ID]
 }
 
-export async function endBranchOfPrisma(tx: Foreign): Promise<void> {
+export async function endBranchOfPrisma(tx: PrismaHandle): Promise<void> {
   const open = transactionsOf(tx).get(idOf(tx))
   if (open === undefined) throw noTransaction(library)
   await endRequests(open)
@@ -72,16 +126,16 @@ async function endRequests(open: Open): Promise<void> {
   await Promise.allSettled(open.requests)
 }
 
-const engines = new WeakMap<object, Map<string, Open>>()
+const engines = sharedByCopies('prisma.engines', () => new WeakMap<object, Map<string | undefined, Open>>())
 
-function transactionsOf(tx: Foreign): Map<string, Open> {
+function transactionsOf(tx: PrismaHandle): Map<string | undefined, Open> {
   const engine = tx._engine
   const known = engines.get(engine)
   if (known !== undefined) return known
-  const transactions = new Map<string, Open>()
+  const transactions = new Map<string | undefined, Open>()
   engines.set(engine, transactions)
   const direct = engine.transaction.bind(engine)
-  engine.transaction = (action: 'start' | 'commit' | 'rollback', headers: unknown, about: Foreign) => {
+  engine.transaction = (action, headers, about) => {
     const id = about?.newTxId ?? about?.id
     const open = transactions.get(id)
     const send = () => direct(action, headers, about)
@@ -98,9 +152,9 @@ function transactionsOf(tx: Foreign): Map<string, Open> {
 }
 
 /** The handler sees each request alone. The engine would get those of one tick as a batch. */
-function watchRequests(handler: Foreign, transactions: ReadonlyMap<string, Open>): void {
+function watchRequests(handler: RequestHandler, transactions: ReadonlyMap<string | undefined, Open>): void {
   const direct = handler.request.bind(handler)
-  handler.request = (request: Foreign) => {
+  handler.request = (request) => {
     const open = transactions.get(request.transaction?.id)
     if (open === undefined) return direct(request)
     const text = request.protocolQuery.query.arguments?.query
@@ -118,7 +172,7 @@ function watchRequests(handler: Foreign, transactions: ReadonlyMap<string, Open>
   }
 }
 
-function nextControl(open: Open, action: 'start' | 'commit' | 'rollback'): Control {
+function nextControl(open: Open, action: Action): Control {
   if (action === 'start') return { kind: 'savepoint', name: String(++open.depth) }
   if (open.depth === 0) return { kind: action }
   return { kind: action === 'commit' ? 'release' : 'rollback-to', name: String(open.depth--) }

@@ -1,19 +1,42 @@
-import type { AdapterOptions } from '../../api/adapter/adapter.ts'
+import type { AdapterOptions, BuiltInAdapter } from '../../api/adapter/adapter.ts'
 import { connect, poolWithSize } from '../../api/adapter/from-adapter.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import type { SizedPool } from '../../store/engine/engine.ts'
-import { unsupportedDriver } from '../../store/orm/link.ts'
-import type { Foreign } from '../../store/orm/watch.ts'
+import { unsupported } from '../../store/orm/members.ts'
 import { releaseLostConnections } from './drivers.ts'
 import { hiddenClient, withHiddenClient } from './hidden-client.ts'
-import { endBranchOfPrisma, ofPrisma, queryPrisma } from './prisma-transaction.ts'
+import {
+  endBranchOfPrisma,
+  identified,
+  ofPrisma,
+  type PrismaHandle,
+  prismaOf,
+  queryPrisma,
+} from './prisma-transaction.ts'
 
 type TransactionOf<Client> = Client extends {
-  $transaction(work: (tx: infer Tx) => Foreign, options?: Foreign): Foreign
+  $transaction(work: (tx: infer Tx) => never, options?: never): unknown
 }
   ? Tx
   : never
+
+interface PrismaRoot extends PrismaHandle {
+  /** Private. Without it, the option `pool` gives the size of the pool. */
+  readonly _engineConfig?: { readonly adapter?: PrismaPg }
+  $transaction(work: (tx: PrismaHandle) => Promise<void>, options: object): Promise<unknown>
+}
+
+interface PrismaPg {
+  readonly externalPool?: SizedPool | null
+  readonly config?: { readonly max?: number }
+}
+
+const DATABASES: Readonly<Record<string, 'postgres' | 'sqlite'>> = {
+  postgresql: 'postgres',
+  postgres: 'postgres',
+  sqlite: 'sqlite',
+}
 
 /** Holdfast's time limit must end the transaction before Prisma's does. */
 const MARGIN_MS = 5_000
@@ -40,42 +63,38 @@ export function holdfast<Client extends { $transaction: unknown; $queryRawUnsafe
   prisma: Client,
   options?: AdapterOptions<TransactionOf<NoInfer<Client>>>,
 ): Holdfast<TransactionOf<Client>> {
-  const root: Foreign = prisma
   checkArguments(
     'holdfast',
-    typeof root?.$connect === 'function' || 'the first argument must be a PrismaClient',
+    typeof Object(prisma).$connect === 'function' || 'the first argument must be a PrismaClient',
   )
-  const database = ({ postgresql: 'postgres', postgres: 'postgres', sqlite: 'sqlite' } as const)[
-    root._activeProvider as 'sqlite'
-  ]
-  if (database === undefined || typeof root._engine?.transaction !== 'function')
-    throw unsupportedDriver('Prisma')
+  const root = prismaOf(prisma) as PrismaRoot
+  const database = DATABASES[root._activeProvider]
+  if (database === undefined) throw unsupported('Prisma')
   releaseLostConnections(options?.pool)
-  return connect<TransactionOf<Client>>(
-    {
-      name: 'Prisma',
-      database,
-      root,
-      libraryPool: () => poolOf(root._engineConfig?.adapter),
-      transaction: (work, { timeoutMs }) =>
-        withHiddenClient(options?.pool, work, (run) =>
-          root.$transaction(run, {
-            timeout: Math.min(timeoutMs + MARGIN_MS, MAX_TIMEOUT_MS),
-            maxWait: timeoutMs,
-          }),
-        ),
-      clientOf: hiddenClient,
-      query: queryPrisma,
-      hidesSql: true,
-      endBranch: endBranchOfPrisma,
-      find: (tx: Foreign) => (tx._engine === root._engine ? ofPrisma(tx, database) : undefined),
-      poolExample: POOL_EXAMPLE,
-    },
-    options,
-  )
+  const adapter: BuiltInAdapter<PrismaHandle> = {
+    name: 'Prisma',
+    database,
+    root,
+    libraryPool: () => poolOf(root._engineConfig?.adapter),
+    transaction: (work, { timeoutMs }) =>
+      withHiddenClient(options?.pool, work, (run) =>
+        root.$transaction(async (tx) => run(identified(tx)), {
+          timeout: Math.min(timeoutMs + MARGIN_MS, MAX_TIMEOUT_MS),
+          maxWait: timeoutMs,
+        }),
+      ),
+    clientOf: hiddenClient,
+    query: queryPrisma,
+    hidesSql: true,
+    endBranch: endBranchOfPrisma,
+    find: (tx: Partial<PrismaHandle>) =>
+      tx._engine === root._engine ? ofPrisma(tx as PrismaHandle, database) : undefined,
+    poolExample: POOL_EXAMPLE,
+  }
+  return connect(adapter as BuiltInAdapter<unknown> as BuiltInAdapter<TransactionOf<Client>>, options)
 }
 
 /** `PrismaPg` takes a `pg.Pool`, or the options from which it creates one. */
-function poolOf(adapter: Foreign): SizedPool | undefined {
+function poolOf(adapter: PrismaPg | undefined): SizedPool | undefined {
   return adapter?.externalPool ?? (adapter?.config && poolWithSize(adapter, adapter.config.max ?? 10))
 }

@@ -2,9 +2,10 @@ import type { AdapterOptions } from '../../api/adapter/adapter.ts'
 import { connect, poolWithSize } from '../../api/adapter/from-adapter.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
-import { ofDriver } from '../../store/orm/drivers.ts'
-import { type DetectedTransaction, noTransaction, unsupportedDriver } from '../../store/orm/link.ts'
-import { type Foreign, watch } from '../../store/orm/watch.ts'
+import { ofDriver, type PgClient } from '../../store/orm/drivers.ts'
+import { type DetectedTransaction, noTransaction } from '../../store/orm/link.ts'
+import { membersOf, unsupported } from '../../store/orm/members.ts'
+import { watch } from '../../store/orm/watch.ts'
 import { isNew, noteWrite } from './outside-writes.ts'
 
 const name = 'Sequelize'
@@ -14,6 +15,30 @@ const WRITE = /^(?:INSERT|UPSERT|(?:BULK)?(?:UPDATE|DELETE))$/
 interface Sequelize<Tx> {
   transaction(): Promise<Tx>
   getDialect(): string
+}
+
+/** The members that the guards use. `connectionManager` is private. */
+interface Root {
+  readonly connectionManager: { readonly config: { readonly pool: { readonly max: number } } }
+  addHook(
+    name: string,
+    hook: (options: { readonly transaction?: unknown; readonly type: string }) => void,
+  ): void
+  transaction(work: (tx: never) => Promise<void>): Promise<unknown>
+  query(
+    text: string,
+    options: object,
+  ): Promise<[rows: unknown[], result?: number | { readonly rowCount?: number }]>
+}
+
+/** The private members of a transaction. */
+interface Transaction {
+  readonly id: string
+  readonly sequelize?: unknown
+  /** Its `uuid` is the id of the transaction that has it. */
+  readonly connection?: PgClient & { readonly uuid?: string }
+  readonly finished?: string
+  readonly parent?: Transaction
 }
 
 /**
@@ -30,15 +55,21 @@ interface Sequelize<Tx> {
  * ```
  */
 export function holdfast<Tx>(sequelize: Sequelize<Tx>, options?: AdapterOptions<NoInfer<Tx>>): Holdfast<Tx> {
-  const root: Foreign = sequelize
   checkArguments(
     'holdfast',
-    typeof root?.getDialect === 'function' || 'the first argument must be a Sequelize',
+    typeof sequelize?.getDialect === 'function' || 'the first argument must be a Sequelize',
   )
-  if (root.getDialect() !== 'postgres' || root.constructor.version?.startsWith('6.') !== true)
-    throw unsupportedDriver(name)
+  if (sequelize.getDialect() !== 'postgres') throw unsupported(name)
+  const { version } = sequelize.constructor as { version?: string }
+  if (!version?.startsWith('6.')) throw unsupported(name, `it has version ${version}`)
+  const root = membersOf<Root>(name, sequelize, {
+    connectionManager: 'object',
+    addHook: 'function',
+    transaction: 'function',
+    query: 'function',
+  })
   if (isNew(root)) {
-    root.addHook('beforeQuery', ({ transaction, type }: Foreign) => {
+    root.addHook('beforeQuery', ({ transaction, type }) => {
       if (!transaction && WRITE.test(type)) noteWrite(root)
     })
   }
@@ -46,7 +77,7 @@ export function holdfast<Tx>(sequelize: Sequelize<Tx>, options?: AdapterOptions<
     {
       name,
       database: 'postgres',
-      clientOf: (tx: Foreign) => tx.connection,
+      clientOf: (tx) => (tx as Transaction).connection,
       handleOf: (tx) => tx,
       root,
       libraryPool: () => poolWithSize(root, root.connectionManager.config.pool.max),
@@ -57,13 +88,14 @@ export function holdfast<Tx>(sequelize: Sequelize<Tx>, options?: AdapterOptions<
         const [rows, result] = await root.query(text, { transaction, bind, type: 'RAW' })
         return { rows, rowCount: typeof result === 'number' ? result : (result?.rowCount ?? rows.length) }
       },
-      find: (tx: Foreign) => (tx.sequelize === root ? ofTransaction(tx) : undefined),
+      find: (tx: Partial<Transaction>) => (tx.sequelize === root ? ofTransaction(tx) : undefined),
     },
     options,
   )
 }
 
-function ofTransaction({ id, connection, finished, parent }: Foreign): DetectedTransaction {
+function ofTransaction(tx: unknown): DetectedTransaction {
+  const { id, connection, finished, parent } = membersOf<Transaction>(name, tx, { id: 'string' })
   if (connection === undefined) throw noTransaction(name)
   // Sequelize marks a transaction as finished even while Holdfast is delaying its COMMIT (see gate.ts).
   if (finished && !(connection.uuid === id && watch(connection, 'query', 'postgres').gate.isHolding))

@@ -1,18 +1,40 @@
-import type { DataSource, EntityManager } from 'typeorm'
+import type { DataSource, EntityManager, QueryRunner } from 'typeorm'
 import type { AdapterOptions, BuiltInAdapter, Ends } from '../../api/adapter/adapter.ts'
 import { connect } from '../../api/adapter/from-adapter.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { borrowedClients } from '../../store/engine/borrowed-client.ts'
 import type { SendToDriver } from '../../store/engine/engine.ts'
-import { disconnectPg, ofDriver, sendToSqlite } from '../../store/orm/drivers.ts'
+import { disconnectPg, ofDriver, pgClientOf, sendToSqlite } from '../../store/orm/drivers.ts'
 import { transactionEndedError } from '../../store/orm/gate.ts'
-import { type DetectedTransaction, noTransaction, unsupportedDriver } from '../../store/orm/link.ts'
-import { type Foreign, watch } from '../../store/orm/watch.ts'
+import { type DetectedTransaction, noTransaction } from '../../store/orm/link.ts'
+import { type Method, membersOf, unsupported } from '../../store/orm/members.ts'
+import { watch } from '../../store/orm/watch.ts'
+import type { PgPoolLike } from '../../store/postgres/postgres-client.ts'
 import { reopen } from './drivers.ts'
 import { watchWrites } from './outside-writes.ts'
 
 const name = 'TypeORM'
+
+/** The members of a query runner that the guards use. `transactionDepth` and the connections are private. */
+interface Runner {
+  readonly driver: Driver
+  readonly isTransactionActive: boolean
+  readonly isReleased: boolean
+  transactionDepth: number
+  query: Method<Promise<{ readonly records?: unknown[]; readonly affected?: number }>>
+  /** The client of `pg`. */
+  readonly databaseConnection?: unknown
+}
+
+interface Driver {
+  readonly options: { readonly type: string }
+  /** The pool of `pg`, once the data source is initialized. */
+  readonly master?: PgPoolLike
+  /** The only connection to SQLite. */
+  readonly databaseConnection?: object
+}
+
 /** Repositories write through these methods of the root's entity manager. */
 const WRITES = [
   'save',
@@ -48,14 +70,14 @@ export function holdfast(
     typeof source?.createQueryRunner === 'function' || 'the first argument must be a DataSource',
   )
   const { type } = source.options
-  if (type !== 'postgres' && type !== 'better-sqlite3') throw unsupportedDriver(name)
-  const root: Foreign = source
+  if (type !== 'postgres' && type !== 'better-sqlite3') throw unsupported(name)
+  const root = source as DataSource & { readonly driver: Driver }
   watchWrites(root, source.manager, WRITES)
   const onDriver: Partial<BuiltInAdapter<EntityManager>> =
     type === 'postgres'
       ? {
           pool: () => root.driver.master,
-          disconnect: (tx: Foreign) => disconnectPg(tx.queryRunner.databaseConnection),
+          disconnect: (tx) => disconnectPg(pgClientOf(name, runnerOf(tx).databaseConnection)),
         }
       : { open: () => reopen(root.driver.databaseConnection)(), lend: (client) => lendSqlite(root, client) }
   return connect<EntityManager>(
@@ -67,39 +89,54 @@ export function holdfast(
       transaction: (work) => source.transaction(work),
       guard: (tx, ends) => guardManager(source, tx, ends),
       abandonNested,
-      clientOf: (tx: Foreign) => tx.queryRunner?.databaseConnection,
+      clientOf: (tx) => runnerOf(tx).databaseConnection,
       async query(tx, { text, values }) {
-        const { records = [], affected } = await (tx as Foreign).queryRunner.query(text, values, true)
+        const { records = [], affected } = await runnerOf(tx).query(text, values, true)
         return { rows: records, rowCount: affected ?? records.length }
       },
-      find(tx: Foreign) {
-        const runner = tx.queryRunner ?? tx
-        return (runner.dataSource ?? runner.connection) === source ? ofRunner(runner) : undefined
+      find(tx: { readonly queryRunner?: object }) {
+        const { dataSource, connection, isTransactionActive } = Object(tx.queryRunner ?? tx)
+        if ((dataSource ?? connection) !== source) return undefined
+        if (!isTransactionActive) throw noTransaction(name)
+        return ofRunner(runnerOf(tx))
       },
     },
     options,
   )
 }
 
+/** The option `transaction` may pass a query runner in place of its entity manager. */
+function runnerOf(tx: { readonly queryRunner?: object | undefined }): Runner {
+  return membersOf<Runner>(name, tx.queryRunner ?? tx, {
+    driver: 'object',
+    isTransactionActive: 'boolean',
+    isReleased: 'boolean',
+    transactionDepth: 'number',
+    query: 'function',
+  })
+}
+
 /**
  * Returns an entity manager on a stand-in for the query runner. The runner itself stays usable after its
  * transaction: for subscribers, until the application releases it, and on SQLite for the whole process.
  */
-function guardManager(source: DataSource, tx: Foreign, ends: Ends): EntityManager {
-  const runner = tx.queryRunner ?? tx
+function guardManager(source: DataSource, tx: EntityManager, ends: Ends): EntityManager {
+  const runner = runnerOf(tx)
   depths.set(runner, runner.transactionDepth)
   let manager: EntityManager | undefined
   const standIn = new Proxy(runner, {
     get(_, key) {
       if (key === 'manager') return manager
-      if (!ends.callback()) return runner[key]
+      if (!ends.callback()) return Reflect.get(runner, key)
       if (key === 'isReleased') return true
-      return STATEMENTS.has(key) ? () => Promise.reject(transactionEndedError()) : runner[key]
+      return STATEMENTS.has(key) ? () => Promise.reject(transactionEndedError()) : Reflect.get(runner, key)
     },
     // A new entity manager registers itself with its runner, and a late nested transaction would change the depth.
     set: (_, key, value) => key === 'manager' || ends.callback() || Reflect.set(runner, key, value),
   })
-  manager = source.createEntityManager(standIn)
+  manager = source.createEntityManager(standIn as object as QueryRunner)
+  if (runnerOf(manager) !== standIn)
+    throw unsupported(name, 'its entity manager does not use the given query runner')
   return manager
 }
 
@@ -107,8 +144,8 @@ function guardManager(source: DataSource, tx: Foreign, ends: Ends): EntityManage
 const depths = new WeakMap<object, number>()
 
 /** TypeORM always ends the innermost transaction. The outer one would return to the pool while it is still open. */
-function abandonNested(tx: Foreign): void {
-  const runner = tx.queryRunner ?? tx
+function abandonNested(tx: EntityManager): void {
+  const runner = runnerOf(tx)
   runner.transactionDepth = Math.min(runner.transactionDepth, depths.get(runner) ?? Infinity)
   depths.delete(runner)
 }
@@ -121,11 +158,11 @@ const STATEMENTS: ReadonlySet<unknown> = new Set([
   'rollbackTransaction',
 ])
 
-function ofRunner(runner: Foreign): DetectedTransaction {
-  if (!runner.isTransactionActive || runner.isReleased) throw noTransaction(name)
+function ofRunner(runner: Runner): DetectedTransaction {
+  if (runner.isReleased) throw noTransaction(name)
   if (runner.driver.options.type === 'postgres') return ofDriver(name, runner.databaseConnection)
   const client = runner.driver.databaseConnection
-  if (borrowedClients.has(client)) return { client }
+  if (client !== undefined && borrowedClients.has(client)) return { client }
   const { gate } = watch(runner, 'query', 'sqlite')
   const send: SendToDriver = (statement) => sendToSqlite(client, statement)
   return { link: () => ({ library: name, gate, send }) }
@@ -135,13 +172,13 @@ function ofRunner(runner: Foreign): DetectedTransaction {
  * On SQLite, TypeORM has one query runner for the whole process. A callback gets its own, because other
  * requests would otherwise write in the callback's transaction.
  */
-function lendSqlite(source: Foreign, client: object): EntityManager {
+function lendSqlite(source: DataSource, client: object): EntityManager {
   const driver = Object.assign(Object.create(source.driver), {
     databaseConnection: client,
     queryRunner: undefined,
   })
   const runner = driver.createQueryRunner('master')
-  if (runner.driver !== driver) throw unsupportedDriver(name)
+  if (runner.driver !== driver) throw unsupported(name, 'its query runner does not use the given driver')
   const manager = source.createEntityManager(runner)
   Object.assign(runner, { manager, isTransactionActive: true, transactionDepth: 1 })
   return manager

@@ -2,9 +2,10 @@ import { HoldfastError } from '../../core/errors/errors.ts'
 import { type Control, controlOf } from '../sql/control.ts'
 import { refuseTransactionControl } from '../sql/forbidden-statements.ts'
 import type { BegunTransaction } from '../store.ts'
+import { sharedByCopies } from './shared-by-copies.ts'
 
 /** Maps each lent connection to the `BorrowedClient` that connects it to its Holdfast transaction. */
-export const borrowedClients = new WeakMap<object, BorrowedClient>()
+export const borrowedClients = sharedByCopies('borrowedClients', () => new WeakMap<object, BorrowedClient>())
 
 const PLAIN =
   /^\s*(?:begin|start|commit|end|rollback|abort)(?:\s+(?:deferred|immediate|exclusive))?(?:\s+(?:work|transaction))?[\s;]*$/i

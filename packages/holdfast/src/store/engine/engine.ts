@@ -44,7 +44,7 @@ export interface Engine {
 
 /** An open transaction of a library. `orm/link.ts` has the full type. */
 interface FoundTransaction {
-  readonly client?: unknown
+  readonly client?: object
 }
 
 /** The application's database library. `api/adapter/` implements this interface. */

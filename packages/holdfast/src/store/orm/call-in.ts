@@ -3,6 +3,7 @@ import { checkArguments, show } from '../../core/validation/arguments.ts'
 import { INTERNALS } from '../../core/validation/private-keys.ts'
 import { borrowedClients, type ClientOwner } from '../engine/borrowed-client.ts'
 import type { Membership } from '../engine/engine.ts'
+import { sharedByCopies } from '../engine/shared-by-copies.ts'
 import { finished, StatementPromise, unwrap } from '../engine/statement-promise.ts'
 import type { AnyTransaction, Store, Transaction } from '../store.ts'
 import { JoinedScope } from '../transaction/joined-scope.ts'
@@ -16,7 +17,7 @@ import type { DetectedTransaction } from './link.ts'
 import { enterGate } from './membership.ts'
 
 /** Maps each transaction that a library has opened for Holdfast to the store's transaction. */
-export const owners = new WeakMap<object, OwnScope>()
+export const owners = sharedByCopies('owners', () => new WeakMap<object, OwnScope>())
 
 export interface CallOptions {
   /** The name of the public function, as shown in error messages. */
@@ -72,7 +73,7 @@ export function callIn<T>(
   const found: DetectedTransaction | undefined = library.find(given)
   if (found === undefined) throw unknownTransaction(subject, store, given)
   const join = () => joinFound(given, store, found, hasCallback, body)
-  const borrowed = borrowedClients.get(found.client)
+  const borrowed = found.client && borrowedClients.get(found.client)
   if (borrowed === undefined) return join()
   const { owner } = borrowed
   assertUsable(subject, store, owner)

@@ -1,21 +1,41 @@
-import type { Foreign } from './watch.ts'
+/** The members in which libraries keep the error of their driver, or parts of it. */
+interface Wrapped {
+  readonly name?: string
+  readonly message?: string
+  readonly code?: string
+  readonly severity?: string
+  readonly syscall?: string
+  readonly outcome?: string
+  readonly cause?: Wrapped
+  /** TypeORM */
+  readonly driverError?: Wrapped
+  /** Sequelize */
+  readonly original?: Wrapped
+  /** Prisma has the remaining members. */
+  readonly kind?: string
+  readonly originalCode?: string
+  readonly originalMessage?: string
+  readonly meta?: Wrapped & { readonly driverAdapterError?: Wrapped }
+}
 
 const MAX_DEPTH = 6
 
-/** The codes and names with which postgres.js, Prisma, TypeORM and Sequelize report a lost connection. */
+/** The codes and names with which postgres.js, Prisma and Sequelize report a lost connection. */
 const LOST =
-  /^(?:CONNECTION_(?:CLOSED|ENDED|DESTROYED)|P10(?:01|17)|ConnectionClosed|DatabaseNotReachable|QueryRunnerAlreadyReleasedError|SequelizeConnection\w*Error)$/
+  /^(?:CONNECTION_(?:CLOSED|ENDED|DESTROYED)|P10(?:01|17)|ConnectionClosed|DatabaseNotReachable|SequelizeConnection\w*Error)$/
+/** TypeORM has no code for that, and its errors have the names of their classes, which a bundler changes. */
+const LOST_IN_TYPEORM = /^Query runner already released/
 
 /**
  * Finds the error of the database inside a library's wrappers, in the shape that `pg` or an SQLite driver
  * would have thrown. Returns any other error unchanged.
  */
 export function driverErrorOf(error: unknown): unknown {
-  let inner: Foreign = error
+  let inner = error as Wrapped | undefined
   let isLost = false
-  for (let depth = 0; Object(inner) === inner && depth < MAX_DEPTH; depth++) {
+  for (let depth = 0; inner !== undefined && Object(inner) === inner && depth < MAX_DEPTH; depth++) {
     if (inner.outcome !== undefined) return error
-    if (inner instanceof Error && ((inner as Foreign).severity || /^SQLITE_/.test((inner as Foreign).code)))
+    if ((inner.severity || /^SQLITE_/.test(String(inner.code))) && (inner as unknown) instanceof Error)
       return inner
     // Prisma keeps only the code and the message. P2034 is its code for a conflict.
     const code = inner.originalCode ?? inner.meta?.code ?? (inner.code === 'P2034' ? '40001' : undefined)
@@ -23,7 +43,8 @@ export function driverErrorOf(error: unknown): unknown {
       const message = inner.originalMessage ?? inner.meta?.message ?? inner.message
       return Object.assign(new Error(message, { cause: error }), { code, severity: 'ERROR' })
     }
-    isLost ||= [inner.code, inner.kind, inner.name].some((word) => LOST.test(word))
+    isLost ||= [inner.code, inner.kind, inner.name].some((word) => LOST.test(String(word)))
+    isLost ||= LOST_IN_TYPEORM.test(String(inner.message))
     // TypeORM and Sequelize wrap an error of the socket like an error of the statement.
     isLost ||= (inner.driverError ?? inner.original)?.syscall !== undefined
     inner = inner.meta?.driverAdapterError ?? inner.driverError ?? inner.original ?? inner.cause

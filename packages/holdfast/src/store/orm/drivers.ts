@@ -1,21 +1,46 @@
-import type { DriverResult, DriverStatement } from '../engine/engine.ts'
-import { type DetectedTransaction, noTransaction, unsupportedDriver } from './link.ts'
-import { type Foreign, watch } from './watch.ts'
+import type { DriverResult, DriverStatement, SendToDriver } from '../engine/engine.ts'
+import { type DetectedTransaction, noTransaction } from './link.ts'
+import { type LibraryName, membersOf } from './members.ts'
+import { watch } from './watch.ts'
 
-export function isSyncSqlite(client: Foreign): boolean {
-  return (
-    typeof client?.prepare === 'function' && typeof client.exec === 'function' && client.all === undefined
-  )
+/** The members of a `pg` client that the guards use. */
+export interface PgClient {
+  query(statement: unknown, ...rest: unknown[]): Promise<DriverResult>
+  readonly escapeIdentifier: object
+  readonly readyForQuery?: boolean
+  getTransactionStatus?(): string | undefined
+  /** Only the clients of a pool have it. */
+  release?(error?: unknown): void
+  end(callback: () => void): void
 }
 
-function isPg(client: Foreign): boolean {
-  return typeof client?.query === 'function' && typeof client.escapeIdentifier === 'function'
+/** The members of a connection of `better-sqlite3` that the guards use. */
+interface BetterSqlite {
+  readonly inTransaction: boolean
+  prepare(text: string): {
+    readonly reader: boolean
+    run(values: unknown): { changes: number }
+    safeIntegers(isOn: boolean): { all(values: unknown): unknown[] }
+  }
+}
+
+export function isSyncSqlite(client: unknown): boolean {
+  const { prepare, exec, all } = Object(client)
+  return typeof prepare === 'function' && typeof exec === 'function' && all === undefined
+}
+
+export function pgClientOf(library: LibraryName, client: unknown): PgClient {
+  return membersOf<PgClient>(library, client, {
+    query: 'function',
+    escapeIdentifier: 'function',
+    end: 'function',
+  })
 }
 
 /** Returns the open transaction of a driver's connection. */
-export function ofDriver(library: string, client: Foreign): DetectedTransaction {
-  if (isSyncSqlite(client)) return { client }
-  if (!isPg(client)) throw unsupportedDriver(library)
+export function ofDriver(library: LibraryName, connection: unknown): DetectedTransaction {
+  if (isSyncSqlite(connection)) return { client: connection as object }
+  const client = pgClientOf(library, connection)
   return {
     client,
     link() {
@@ -24,7 +49,7 @@ export function ofDriver(library: string, client: Foreign): DetectedTransaction 
       // while a statement is running.
       const status = client.readyForQuery ? client.getTransactionStatus?.() : undefined
       if (status) gate.observe(status === 'I' ? 'found-idle' : 'found-open')
-      return { library, gate, client, isUncertain: gate.phase === 'unknown', send: direct }
+      return { library, gate, client, isUncertain: gate.phase === 'unknown', send: direct as SendToDriver }
     },
   }
 }
@@ -33,12 +58,16 @@ export function ofDriver(library: string, client: Foreign): DetectedTransaction 
  * Closing the connection makes the server roll back. Closes only pooled connections, because the pool
  * replaces them.
  */
-export function disconnectPg(client: Foreign): void {
+export function disconnectPg(client: Pick<PgClient, 'release' | 'end'>): void {
   if (typeof client.release === 'function') client.end(() => {})
 }
 
 /** Runs a statement on a connection of `better-sqlite3`. */
-export async function sendToSqlite(db: Foreign, { text, values }: DriverStatement): Promise<DriverResult> {
+export async function sendToSqlite(
+  connection: unknown,
+  { text, values }: DriverStatement,
+): Promise<DriverResult> {
+  const db = connection as BetterSqlite
   if (!db.inTransaction) throw noTransaction('SQLite')
   const statement = db.prepare(text)
   if (!statement.reader) return { rows: [], rowCount: statement.run(values).changes }

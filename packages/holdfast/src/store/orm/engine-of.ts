@@ -2,7 +2,7 @@ import type { Engine } from '../engine/engine.ts'
 import type { Store } from '../store.ts'
 
 /** `store[ENGINE]` is the store's database adapter. */
-export const ENGINE = Symbol('engine')
+export const ENGINE = Symbol.for('holdfast.engine')
 
 export function engineOf(store: Store): Engine {
   return (store as Store & { [ENGINE]: Engine })[ENGINE]

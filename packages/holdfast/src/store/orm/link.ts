@@ -1,14 +1,13 @@
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import type { SendToDriver } from '../engine/engine.ts'
 import type { CommitGate } from './gate.ts'
-import type { Foreign } from './watch.ts'
 
 /** Sends statements in a library's open transaction. */
 export interface LibraryLink {
   readonly library: string
   readonly gate: CommitGate
   /** The connection of the driver, if the library exposes it. */
-  readonly client?: Foreign
+  readonly client?: object
   /**
    * True if the transaction might not be open. If `gate.phase` is `unknown` too, Holdfast asks the server.
    */
@@ -23,7 +22,7 @@ export interface LibraryLink {
  * cannot delay a synchronous COMMIT.
  */
 export interface DetectedTransaction {
-  readonly client?: Foreign
+  readonly client?: object
   readonly link?: () => LibraryLink | Promise<LibraryLink>
 }
 
@@ -38,10 +37,4 @@ export function noTransaction(library: string): HoldfastError<'CONFIG_INVALID'> 
 
 export function isNoTransaction(error: unknown): boolean {
   return isHoldfastError(error, 'CONFIG_INVALID') && error.details.subject === 'transaction'
-}
-
-export function unsupportedDriver(library: string): HoldfastError<'UNSUPPORTED'> {
-  return new HoldfastError('UNSUPPORTED', {
-    reason: `cannot use this driver or version of ${library}; docs/how-to/your-library.md lists the supported ones`,
-  })
 }

@@ -1,5 +1,5 @@
 import { isHoldfastError } from '../../core/errors/errors.ts'
-import { borrowedClients } from '../engine/borrowed-client.ts'
+import { borrowedClients, type ClientOwner } from '../engine/borrowed-client.ts'
 import type { Engine, Membership, SendToDriver } from '../engine/engine.ts'
 import type { StatementPromise } from '../engine/statement-promise.ts'
 import type { GateCall } from './gate.ts'
@@ -61,13 +61,17 @@ export function enterGate(
     },
     doom(cause) {
       call.isDoomed = true
-      borrowedClients.get(link?.client)?.owner.doom(cause)
+      ownerOf(link)?.doom(cause)
     },
     afterCommit(hook) {
       if (link?.afterCommit !== undefined) link.afterCommit(hook)
-      else (borrowedClients.get(link?.client)?.owner ?? link?.gate)?.afterCommit(hook)
+      else (ownerOf(link) ?? link?.gate)?.afterCommit(hook)
     },
   }
+}
+
+function ownerOf(link: LibraryLink | undefined): ClientOwner | undefined {
+  return link?.client && borrowedClients.get(link.client)?.owner
 }
 
 /**

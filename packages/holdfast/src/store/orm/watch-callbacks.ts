@@ -1,13 +1,15 @@
+import { sharedByCopies } from '../engine/shared-by-copies.ts'
 import { CommitGate } from './gate.ts'
 import type { LibraryLink } from './link.ts'
-import type { Foreign } from './watch.ts'
+import type { Method } from './members.ts'
 
 /** The part of a link that one transaction shares with its savepoints. */
 type Watched = Required<Pick<LibraryLink, 'gate' | 'afterCommit'>>
 
-const watched = new WeakMap<object, WeakMap<object, Watched>>()
+type Methods = Record<string, Method>
+
+const watched = sharedByCopies('transactionCallbacks', () => new WeakMap<object, WeakMap<object, Watched>>())
 const nothing = async () => {}
-let lastSavepoint = 0
 
 /**
  * Puts a `CommitGate` at the end of each transaction callback, for libraries whose transactions always have
@@ -16,7 +18,7 @@ let lastSavepoint = 0
  * Returns the open transactions. A transaction that has ended, or that another object has opened, is missing.
  */
 export function watchCallbacks(
-  target: Foreign,
+  target: object,
   method: string,
   nested: readonly string[],
 ): WeakMap<object, Watched> {
@@ -24,9 +26,10 @@ export function watchCallbacks(
   if (known !== undefined) return known
   const open = new WeakMap<object, Watched>()
   watched.set(target, open)
+  let lastSavepoint = 0
 
   /** `name` is the savepoint's name, or undefined for the outermost transaction. */
-  const guard = (work: Foreign, shared: Watched, name?: string) => async (tx: Foreign) => {
+  const guard = (work: Method, shared: Watched, name?: string) => async (tx: Methods) => {
     const { gate } = shared
     open.set(tx, shared)
     for (const each of nested) if (tx[each] !== undefined) watchSavepoints(tx, each, shared)
@@ -45,26 +48,27 @@ export function watchCallbacks(
     }
   }
 
-  function watchSavepoints(tx: Foreign, each: string, shared: Watched): void {
-    const original = tx[each]
+  function watchSavepoints(tx: Methods, each: string, shared: Watched): void {
+    const original = tx[each] as Method
     tx[each] = async (...given: unknown[]) => {
       const name = String(++lastSavepoint)
       await shared.gate.pass({ kind: 'savepoint', name }, nothing, nothing)
       return original.apply(
         tx,
-        given.map((one) => (typeof one === 'function' ? guard(one, shared, name) : one)),
+        given.map((one) => (typeof one === 'function' ? guard(one as Method, shared, name) : one)),
       )
     }
   }
 
-  const original = target[method]
-  target[method] = function (this: unknown, ...given: unknown[]) {
+  const methods = target as Methods
+  const original = methods[method] as Method<Promise<unknown>>
+  methods[method] = function (this: unknown, ...given: unknown[]) {
     // The gate passes before the library sends COMMIT, so the hooks wait for the library's promise.
     const afterCommit = (hook: () => void) => void ended.then(hook, () => {})
     const shared = { gate: new CommitGate(), afterCommit }
     const ended: Promise<unknown> = original.apply(
       this,
-      given.map((one) => (typeof one === 'function' ? guard(one, shared) : one)),
+      given.map((one) => (typeof one === 'function' ? guard(one as Method, shared) : one)),
     )
     return ended
   }

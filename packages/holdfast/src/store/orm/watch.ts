@@ -1,41 +1,52 @@
+import { HoldfastError } from '../../core/errors/errors.ts'
 import { deferred } from '../../core/time/deferred.ts'
+import { type DriverCallback, fieldsOf, isStream, textOf } from '../engine/driver-statement.ts'
+import { GUARD_PROTOCOL, sharedByCopies } from '../engine/shared-by-copies.ts'
 import { controlOf } from '../sql/control.ts'
 import type { DialectName } from '../sql/dialect.ts'
 import { PIPELINED_CONTROL } from '../sql/pipelined-control.ts'
 import { CommitGate, transactionEndedError } from './gate.ts'
-
-// biome-ignore lint/suspicious/noExplicitAny: Holdfast imports no library, and reads fields that their types do not declare
-export type Foreign = any
+import { type Method, originalOf } from './members.ts'
 
 interface WatchedMethod {
   readonly gate: CommitGate
   /** Calls the original method, bypassing the `CommitGate`. */
-  readonly direct: (...given: unknown[]) => Foreign
+  readonly direct: Method
 }
 
-const watched = new WeakMap<object, WatchedMethod & { readonly wrapper: unknown }>()
+const watched = sharedByCopies(
+  'methods',
+  () => new WeakMap<object, WatchedMethod & { readonly wrapper: Method }>(),
+)
+/** Each wrapper has the `GUARD_PROTOCOL` of its copy of Holdfast under this key. */
+const PROTOCOL = Symbol.for('holdfast.guards.protocol')
 
 /**
  * Wraps `target[method]` so that a `CommitGate` can see and delay its statements. The method must return a
  * promise or take a callback as its last argument. The argument at index `at` is the SQL text, or an object
  * with `text` or `sql`.
  */
-export function watch(
-  target: Foreign,
-  method: string,
+export function watch<Name extends string>(
+  target: Record<Name, unknown>,
+  method: Name,
   dialect: DialectName,
   { at = 0, shared }: { at?: number; shared?: CommitGate | undefined } = {},
 ): WatchedMethod {
   const known = watched.get(target)
   if (known !== undefined && known.wrapper === target[method]) return known
+  // The two would wrap each other's wrappers without end.
+  if ((Object(target[method])[PROTOCOL] ?? GUARD_PROTOCOL) !== GUARD_PROTOCOL)
+    throw new HoldfastError('UNSUPPORTED', {
+      reason:
+        'another version of Holdfast guards this connection; install one version, or give each its own pool',
+    })
   const gate = shared ?? known?.gate ?? new CommitGate()
   // The application has replaced our wrapper, so we might have missed a BEGIN or COMMIT.
   if (known !== undefined) gate.observe('lose-track')
-  const own = Object.hasOwn(target, method) ? target[method] : undefined
-  // Look up the method on every call, because a tracing library might patch the prototype later.
-  const direct = (...given: unknown[]) => (own ?? Object.getPrototypeOf(target)[method]).apply(target, given)
+  const original = originalOf(target, method)
+  const direct: Method = (...given) => original(target, given)
 
-  function sendAndFollow(given: Foreign[]): unknown {
+  function sendAndFollow(given: unknown[]): unknown {
     const { lateUndo } = gate
     // SQLite continues a transaction after a failed statement.
     if (dialect !== 'postgres' || !lateUndo?.isWatching()) return direct(...given)
@@ -55,18 +66,18 @@ export function watch(
     return sent
   }
 
-  function wrapper(...given: Foreign[]): unknown {
+  function wrapper(...given: unknown[]): unknown {
     if (watched.get(target)?.wrapper !== wrapper) return direct(...given)
     const statement = given[at]
-    const text = statement?.text ?? statement?.sql ?? statement
+    const text = textOf(statement)
     if (gate.isRefusedByBranch(text)) return refuseStatement(statement, given.at(-1))
-    if (typeof statement?.submit === 'function') {
-      if (statement[PIPELINED_CONTROL] !== undefined) gate.observe('lose-track')
+    if (isStream(statement)) {
+      if (fieldsOf(statement)[PIPELINED_CONTROL] !== undefined) gate.observe('lose-track')
       return direct(...given)
     }
     const control = controlOf(text, dialect)
     if (gate.tryPass(control)) return sendAndFollow(given)
-    const callback = typeof given.at(-1) === 'function' ? given.pop() : undefined
+    const callback = typeof given.at(-1) === 'function' ? (given.pop() as DriverCallback) : undefined
     const send = async (values: unknown[]): Promise<unknown> => {
       if (callback === undefined) return sendAndFollow(values)
       return new Promise((resolve, reject) => {
@@ -80,7 +91,12 @@ export function watch(
       control,
       () => send(given),
       () =>
-        send(given.with(at, statement.sql === undefined ? 'rollback' : { ...statement, sql: 'rollback' })),
+        send(
+          given.with(
+            at,
+            fieldsOf(statement).sql === undefined ? 'rollback' : { ...fieldsOf(statement), sql: 'rollback' },
+          ),
+        ),
     )
     if (callback === undefined) return passed
     passed.then(
@@ -92,14 +108,14 @@ export function watch(
 
   const made = { gate, direct, wrapper }
   watched.set(target, made)
-  target[method] = wrapper
+  target[method] = Object.assign(wrapper, { [PROTOCOL]: GUARD_PROTOCOL })
   return made
 }
 
 /** Reports that the transaction has ended, in the form that the caller of a driver's `query` expects. */
-export function refuseStatement(statement: Foreign, lastArgument: unknown): unknown {
-  if (typeof statement?.submit === 'function') throw transactionEndedError()
-  const callback = typeof lastArgument === 'function' ? lastArgument : statement?.callback
+export function refuseStatement(statement: unknown, lastArgument: unknown): unknown {
+  if (isStream(statement)) throw transactionEndedError()
+  const callback = typeof lastArgument === 'function' ? lastArgument : fieldsOf(statement).callback
   if (callback === undefined) return Promise.reject(transactionEndedError())
   return queueMicrotask(() => callback(transactionEndedError()))
 }

@@ -7,4 +7,4 @@ export interface PipelinedControl {
 }
 
 /** Lets interceptors see a BEGIN or COMMIT that is sent with a query: `query[PIPELINED_CONTROL]`. */
-export const PIPELINED_CONTROL: unique symbol = Symbol('holdfast.pipelinedControl')
+export const PIPELINED_CONTROL: unique symbol = Symbol.for('holdfast.pipelinedControl')

@@ -1,6 +1,5 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import type { BorrowedClient } from '../engine/borrowed-client.ts'
-import type { Foreign } from '../orm/watch.ts'
 import { controlOf } from '../sql/control.ts'
 import { inTransaction, type SqliteDatabaseLike } from './sqlite-client.ts'
 
@@ -20,11 +19,11 @@ export function borrowSqliteClient(db: SqliteDatabaseLike, borrowed: BorrowedCli
     }
   }
 
-  function guard(target: Foreign, replaced: Foreign = {}): object {
+  function guard(target: object, replaced: Record<PropertyKey, unknown> = {}): object {
     const proxy: object = new Proxy(target, {
       get(_, name) {
         if (Object.hasOwn(replaced, name)) return replaced[name]
-        const value = target[name]
+        const value: unknown = Reflect.get(target, name)
         if (typeof value !== 'function' || name === 'constructor') return value
         return (...given: unknown[]) => {
           const result = checked(() => value.apply(target, given))

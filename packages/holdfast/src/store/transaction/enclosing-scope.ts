@@ -1,7 +1,8 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
+import { sharedByCopies } from '../engine/shared-by-copies.ts'
 import type { OwnScope } from './own-scope.ts'
 
-const callbacks = new AsyncLocalStorage<readonly OwnScope[] | undefined>()
+const callbacks = sharedByCopies('callbacks', () => new AsyncLocalStorage<readonly OwnScope[] | undefined>())
 
 /**
  * Runs the callback of `scopes`, so that `enclosingScopes` finds them. Pass undefined for Holdfast's own work.

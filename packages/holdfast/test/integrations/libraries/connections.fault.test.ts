@@ -7,9 +7,9 @@ import pg from 'pg'
 import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest'
 import { z } from 'zod'
 import { tempFolder } from '#support/files'
+import type { Foreign } from '#support/foreign'
 import { freshDatabase } from '#support/postgres'
 import { tcpProxy } from '#support/tcp-proxy'
-import type { Foreign } from '../../../src/store/orm/watch.ts'
 import { type Connected, connect, createTables, freshPlace, hasServer, setups } from './setups.ts'
 
 type Delay = (tx: Foreign) => Promise<void>

@@ -7,11 +7,12 @@ import { createLocks, fence, lockRows, mergeVersioned, readVersioned, updateVers
 import { advance } from 'holdfast/testing'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { z } from 'zod'
+import type { Foreign } from '#support/foreign'
 import { internalsOf } from '../../../src/api/internals.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
 import { addRelay } from '../../../src/messaging/local-relays.ts'
-import type { Foreign } from '../../../src/store/orm/watch.ts'
 import { stepHeaders } from '../../../src/workflows/participant/http/wire.ts'
+import { otherCopy } from './bundle.ts'
 import type { Library, Work } from './libraries.ts'
 import { type Connected, connect, createTables, freshPlace, hasServer, needsPool, setups } from './setups.ts'
 
@@ -32,6 +33,7 @@ const context: ContextCarrier = {
 }
 /** The short run has options only for the adapters that leave their lent connection for them. */
 function optionsOf(name: string): string[] {
+  if (process.env.HOLDFAST_TEST_BUNDLED) return ['no option', 'transaction and context']
   if (!process.env.HOLDFAST_TEST_SHORT)
     return ['no option', 'transaction', 'context', 'transaction and context']
   return name === 'pg' || name === 'drizzle' ? ['no option', 'transaction and context'] : ['no option']
@@ -43,6 +45,8 @@ const variants = setups
     ({ name, driver, options }) =>
       !(driver === 'sqlite' && /^(sqlite|drizzle)/.test(name) && options.includes('transaction')),
   )
+
+const copy = process.env.HOLDFAST_TEST_BUNDLED ? await otherCopy() : undefined
 
 describe.each(variants)('$version $name on $driver with $options', (setup) => {
   const { name, driver, options } = setup
@@ -98,6 +102,18 @@ describe.each(variants)('$version $name on $driver with $options', (setup) => {
       for (const short of [...TABLES, 'marks']) await tx.execute(`delete from ${table(short)}`)
     }),
   )
+
+  if (copy !== undefined) {
+    // The other copy goes first, so that the test meets its guards on the connection.
+    beforeEach(async () => {
+      const other = db.connect(on.options, copy)
+      const { topic } = define(other)
+      const publishAndFail = (tx: Foreign) =>
+        isSync ? [topic.publish(tx, 'plain', 'k'), fail()] : topic.publish(tx, 'plain', 'k').then(fail)
+      await expect(outcome(() => db.transaction(publishAndFail))).rejects.toBe(undo)
+      await other.close()
+    })
+  }
 
   describe.each(isSync ? ['Holdfast'] : ['Holdfast', 'the application'])(
     'in a transaction of %s',
@@ -633,7 +649,7 @@ describe.each(variants)('$version $name on $driver with $options', (setup) => {
       await watched.close()
       expect(warnings).toHaveLength(1)
       expect(JSON.stringify(warnings)).toMatch(/outside its transaction/)
-      expect(JSON.stringify(warnings)).toMatch(/libraries\.ts:\d+/)
+      expect(JSON.stringify(warnings)).toMatch(copy === undefined ? /libraries\.ts:\d+/ : /\.c?js:\d+/)
     })
   }
 

@@ -1,19 +1,9 @@
 /** A common interface for all libraries, on each of their drivers. */
 import { createRequire } from 'node:module'
 import type { Holdfast } from 'holdfast'
-import { type AdapterOptions, fromAdapter } from 'holdfast/adapter'
-import { holdfast as onDrizzle } from 'holdfast/drizzle'
-import { holdfast as onKnex } from 'holdfast/knex'
-import { holdfast as onKysely } from 'holdfast/kysely'
-import { holdfast as onMikroOrm } from 'holdfast/mikro-orm'
-import { holdfast as onPg } from 'holdfast/pg'
-import { holdfast as onPglite } from 'holdfast/pglite'
-import { holdfast as onPostgresJs } from 'holdfast/postgres-js'
-import { holdfast as onPrisma } from 'holdfast/prisma'
-import { holdfast as onSequelize } from 'holdfast/sequelize'
-import { holdfast as onSqlite } from 'holdfast/sqlite'
-import { holdfast as onTypeOrm } from 'holdfast/typeorm'
-import type { Foreign } from '../../../src/store/orm/watch.ts'
+import type { AdapterOptions } from 'holdfast/adapter'
+import type { Foreign } from '#support/foreign'
+import * as adapters from './adapters.ts'
 
 export type Work = (tx: Foreign) => unknown
 export type Driver = 'pg' | 'postgres.js' | 'pglite' | 'sqlite'
@@ -21,7 +11,8 @@ export type Driver = 'pg' | 'postgres.js' | 'pglite' | 'sqlite'
 export interface Library {
   /** The object on which the application runs statements outside a transaction. */
   readonly root: Foreign
-  connect(options: AdapterOptions<Foreign>): Holdfast<Foreign>
+  /** `copy` is another copy of Holdfast. */
+  connect(options: AdapterOptions<Foreign>, copy?: typeof adapters): Holdfast<Foreign>
   /** Opens a transaction as the application does, without Holdfast. */
   transaction(work: Work): PromiseLike<unknown>
   nested(tx: Foreign, work: Work): PromiseLike<unknown>
@@ -43,11 +34,14 @@ interface Place {
 
 /**
  * Returns a `require` function that loads the libraries from the folder `version`. The version `root` loads
- * them from Holdfast's own development dependencies.
+ * them from Holdfast's own development dependencies. The project `bundled` loads them from a minified bundle.
  */
 export function loader(version: string): NodeJS.Require {
   const file = version === 'root' ? '../../../../../package.json' : `${version}/package.json`
-  return createRequire(new URL(file, import.meta.url))
+  const load = createRequire(new URL(file, import.meta.url))
+  if (!process.env.HOLDFAST_TEST_BUNDLED) return load
+  const bundled: Record<string, () => unknown> = load('./.cache/bundled.cjs')
+  return Object.assign((name: string) => bundled[name]?.() ?? load(name), load)
 }
 
 export function poolOf({ load, at, max }: Pick<Place, 'load' | 'at' | 'max'>): Foreign {
@@ -103,7 +97,7 @@ async function pg(place: Place): Promise<Library> {
   return {
     ...inPlainSql((tx, text) => tx.query(text)),
     root,
-    connect: (options) => onPg(root, options),
+    connect: (options, copy = adapters) => copy.onPg(root, options),
     async transaction(work) {
       const client = await root.connect()
       await between(
@@ -134,7 +128,7 @@ const drizzleOf =
     const isSync = driver === 'sqlite'
     return {
       root,
-      connect: (options) => onDrizzle(root, options),
+      connect: (options, copy = adapters) => copy.onDrizzle(root, options),
       transaction: async (work) => root.transaction(work),
       nested: async (tx, work) => tx.transaction(work),
       insert: (tx, id) => tx.insert(item).values({ id })[isSync ? 'run' : 'execute'](),
@@ -153,7 +147,7 @@ export const libraries = {
     return {
       ...inPlainSql((tx, text) => tx.unsafe(text).execute()),
       root,
-      connect: (options) => onPostgresJs(root, options),
+      connect: (options, copy = adapters) => copy.onPostgresJs(root, options),
       transaction: (work) => root.begin(work),
       nested: (tx, work) => tx.savepoint(work),
       close: () => root.end({ timeout: 0 }),
@@ -165,7 +159,7 @@ export const libraries = {
     return {
       ...inPlainSql((tx, text) => tx.query(text)),
       root,
-      connect: (options) => onPglite(root, options),
+      connect: (options, copy = adapters) => copy.onPglite(root, options),
       transaction: (work) => root.transaction(work),
       close: () => root.close(),
     }
@@ -176,7 +170,7 @@ export const libraries = {
     return {
       ...inPlainSql((tx, text) => tx.exec(text)),
       root,
-      connect: (options) => onSqlite(root, options),
+      connect: (options, copy = adapters) => copy.onSqlite(root, options),
       transaction: async (work) => root.transaction(() => work(root))(),
       nested: async (tx, work) => tx.transaction(() => work(tx))(),
       close: () => root.close(),
@@ -193,7 +187,7 @@ export const libraries = {
       ...inPlainSql((tx, text) => tx.executeQuery(CompiledQuery.raw(text))),
       root,
       pool,
-      connect: (options) => onKysely(root, options),
+      connect: (options, copy = adapters) => copy.onKysely(root, options),
       transaction: (work) => root.transaction().execute(async (tx: Foreign) => work(tx)),
       insert: (tx, id) => tx.insertInto('item').values({ id }).execute(),
       close: () => closeClient(client),
@@ -210,7 +204,7 @@ export const libraries = {
     const source = await new DataSource({ ...place, entities: [item] }).initialize()
     return {
       root: source.manager,
-      connect: (options) => onTypeOrm(source, options),
+      connect: (options, copy = adapters) => copy.onTypeOrm(source, options),
       transaction: (work) => source.transaction(work),
       nested: (tx, work) => tx.transaction(work),
       insert: (tx, id) => tx.getRepository(item).save({ id }),
@@ -227,7 +221,7 @@ export const libraries = {
     const root = load('knex')({ ...place, log: { warn() {} } })
     return {
       root,
-      connect: (options) => onKnex(root, options),
+      connect: (options, copy = adapters) => copy.onKnex(root, options),
       transaction: (work) => root.transaction(async (tx: Foreign) => work(tx)),
       nested: (tx, work) => tx.transaction(async (inner: Foreign) => work(inner)),
       insert: async (tx, id) => await tx('item').insert({ id }),
@@ -242,7 +236,7 @@ export const libraries = {
     const on = (tx: Foreign) => (tx === root ? {} : { transaction: tx })
     return {
       root,
-      connect: (options) => onSequelize(root, options),
+      connect: (options, copy = adapters) => copy.onSequelize(root, options),
       transaction: (work) => root.transaction(work),
       nested: (transaction, work) => root.transaction({ transaction }, work),
       insert: async (tx, id) => await item.create({ id }, on(tx)),
@@ -260,7 +254,7 @@ export const libraries = {
     const orm = await MikroORM.init({ ...place, entities: [item] })
     return {
       root: orm.em.fork(),
-      connect: (options) => onMikroOrm(orm, options),
+      connect: (options, copy = adapters) => copy.onMikroOrm(orm, options),
       transaction: (work) => orm.em.fork().transactional(work),
       nested: (em, work) => em.transactional(work),
       insert: (em, id) => em.persist(em.create(item, { id })).flush(),
@@ -273,17 +267,17 @@ export const libraries = {
     const { load, driver, at } = place
     const pool = driver === 'pg' ? poolOf(place) : undefined
     const { PrismaClient } = load(pool ? 'generated-postgresql' : 'generated-sqlite')
-    const adapters = load(`@prisma/adapter-${pool ? 'pg' : 'better-sqlite3'}`)
+    const drivers = load(`@prisma/adapter-${pool ? 'pg' : 'better-sqlite3'}`)
     const adapter = pool
-      ? new adapters.PrismaPg(pool)
-      : new (adapters.PrismaBetterSqlite3 ?? adapters.PrismaBetterSQLite3)({ url: `file:${at}` })
+      ? new drivers.PrismaPg(pool)
+      : new (drivers.PrismaBetterSqlite3 ?? drivers.PrismaBetterSQLite3)({ url: `file:${at}` })
     const root = new PrismaClient({ adapter }).$extends({})
     const plain = inPlainSql((tx, text) => tx.$executeRawUnsafe(text).then())
     return {
       ...plain,
       root,
       pool,
-      connect: (options) => onPrisma(root, options),
+      connect: (options, copy = adapters) => copy.onPrisma(root, options),
       transaction: (work) =>
         root.$transaction(async (tx: Foreign) => work(tx), { maxWait: 60_000, timeout: 60_000 }),
       nested: (tx, work) =>
@@ -319,7 +313,7 @@ export const libraries = {
       ...library,
       pool: library.root,
       transaction,
-      connect: (options) => fromAdapter(adapter, options),
+      connect: (options, copy = adapters) => copy.fromAdapter(adapter, options),
     }
   },
 } satisfies Record<string, (place: Place) => Promise<Library>>

@@ -2,7 +2,7 @@
 import { createAdmin } from 'holdfast/admin'
 import { expect, it } from 'vitest'
 import { z } from 'zod'
-import type { Foreign } from '../../../src/store/orm/watch.ts'
+import type { Foreign } from '#support/foreign'
 import { connect, createTables, freshPlace, setups } from './setups.ts'
 
 it.each(setups)('$version $name on $driver refuses or notices COMMIT and ROLLBACK', async (setup) => {

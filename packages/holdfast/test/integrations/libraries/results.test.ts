@@ -1,9 +1,9 @@
 /** The codec must accept whatever a step can get from its library, and must not store the connection. */
 import { createRequire } from 'node:module'
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest'
+import type { Foreign } from '#support/foreign'
 import { freshDatabase } from '#support/postgres'
 import { decodeResult, encodeResult } from '../../../src/core/validation/codec.ts'
-import type { Foreign } from '../../../src/store/orm/watch.ts'
 
 const load = createRequire(new URL('newest/package.json', import.meta.url))
 const at = new Date('2020-01-02T03:04:05Z')

@@ -1,7 +1,7 @@
 /** Counts the replies on the connections of transactions, from which the adapters also learn their state. */
 import { expect, it, vi } from 'vitest'
 import { z } from 'zod'
-import type { Foreign } from '../../../src/store/orm/watch.ts'
+import type { Foreign } from '#support/foreign'
 import { loader } from './libraries.ts'
 import { connect, createTables, freshPlace, setups } from './setups.ts'
 

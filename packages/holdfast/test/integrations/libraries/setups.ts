@@ -5,9 +5,9 @@
 import { type Holdfast, silentLog } from 'holdfast'
 import type { AdapterOptions } from 'holdfast/adapter'
 import { tempFolder } from '#support/files'
+import type { Foreign } from '#support/foreign'
 import { freshDatabase } from '#support/postgres'
 import { internalsOf } from '../../../src/api/internals.ts'
-import type { Foreign } from '../../../src/store/orm/watch.ts'
 import { type Driver, type Library, libraries, loader, poolOf } from './libraries.ts'
 
 type Name = keyof typeof libraries

@@ -1,0 +1,153 @@
+/** Runs statements on postgres.js, and ends a branch of a two-phase commit there, whose SQL no gate sees. See branch-end.ts. */
+
+import type { AdapterResult, AdapterStatement } from '../../api/adapter/adapter.ts'
+import { HoldfastError } from '../../core/errors/errors.ts'
+import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
+import { isBranchEnd } from '../../store/orm/branch-end.ts'
+import { transactionEndedError } from '../../store/orm/gate.ts'
+import { type Method, membersOf } from '../../store/orm/members.ts'
+
+const library = 'postgres.js'
+
+/** The members of `sql`, of a transaction and of a savepoint. */
+interface Scope {
+  unsafe(text: string, values?: unknown[]): Query
+  file: Method<Query>
+  savepoint?: Method<Promise<unknown>>
+  begin?: Method<Promise<unknown>>
+}
+
+export interface PostgresJs extends Scope {
+  readonly options: {
+    readonly max?: number
+    readonly transform: { readonly column: { readonly from?: unknown } }
+  }
+}
+
+interface Query extends PromiseLike<object[] & { readonly count: number }> {
+  /** Sends the query in its scope. */
+  readonly handler: object
+  strings: string[]
+  args: unknown[]
+  run(): unknown
+  reject(error: unknown): void
+}
+
+/** @throws UNSUPPORTED for postgres.js 3, which sends the statements of a transaction even after its end */
+export function postgresJsOf(given: object): PostgresJs {
+  if (!('batch' in given))
+    throw new HoldfastError('UNSUPPORTED', {
+      reason:
+        'postgres.js 3 sends statements even after their transaction has ended; run "npm install postgres@4", or use pg',
+    })
+  const sql = membersOf<PostgresJs>(library, given, {
+    unsafe: 'function',
+    file: 'function',
+    options: 'object',
+  })
+  // A query is not sent until it is awaited.
+  membersOf<Omit<Query, 'then'>>(library, sql.unsafe(''), {
+    handler: 'function',
+    strings: 'object',
+    args: 'object',
+    run: 'function',
+    reject: 'function',
+  })
+  return sql
+}
+
+export async function queryPostgresJs(
+  root: PostgresJs,
+  tx: unknown,
+  { text, values }: AdapterStatement,
+): Promise<AdapterResult> {
+  const result = await (tx as Scope).unsafe(text, values)
+  if (!root.options.transform.column.from) return { rows: [...result], rowCount: result.count }
+  // Undo `transform: postgres.camel` and its siblings.
+  const toSnake = (name: string) =>
+    name
+      .replace(/(?<!^)[A-Z]/g, '_$&')
+      .replaceAll('-', '_')
+      .toLowerCase()
+  const rename = (row: object) =>
+    Object.fromEntries(Object.entries(row).map(([name, value]) => [toSnake(name), value]))
+  return { rows: [...result].map(rename), rowCount: result.count }
+}
+
+/** A transaction with its savepoints. Each of them is a scope, and has a handler to which its queries refer. */
+interface Scopes {
+  readonly all: Scope[]
+  readonly runningSavepoints: Set<Promise<unknown>>
+}
+
+/** Holds the scopes of each ending transaction, and their handlers. */
+const ending = sharedByCopies('postgresJs.ending', () => new WeakSet<object>())
+const scopesOf = sharedByCopies('postgresJs.scopesOf', () => new WeakMap<object, Scopes>())
+const queryClasses = sharedByCopies('postgresJs.queryClasses', () => new WeakSet<object>())
+
+/** A savepoint sends its ROLLBACK TO directly. So a branch must wait for it. */
+export function trackSavepoints<Tx extends object>(tx: Tx): Tx {
+  if (!scopesOf.has(tx)) track(tx as Scope, { all: [], runningSavepoints: new Set() })
+  return tx
+}
+
+function track(tx: Scope, scopes: Scopes): Scope {
+  scopesOf.set(tx, scopes)
+  scopes.all.push(tx)
+  guardFiles(tx)
+  const tracking = (work: unknown) =>
+    typeof work === 'function' ? (inner: Scope) => work(track(inner, scopes)) : work
+  for (const method of ['savepoint', 'begin'] as const) {
+    const original = tx[method]
+    if (original === undefined) continue
+    tx[method] = (...given: unknown[]) => {
+      if (ending.has(tx)) return Promise.reject(transactionEndedError())
+      const running = original.apply(tx, given.map(tracking))
+      scopes.runningSavepoints.add(running)
+      return running.finally(() => scopes.runningSavepoints.delete(running))
+    }
+  }
+  return tx
+}
+
+export async function endBranchOfPostgresJs(tx: object): Promise<void> {
+  const { all, runningSavepoints } = scopesOf.get(tx) as Scopes
+  endScope(tx as Scope)
+  while (runningSavepoints.size > 0) await Promise.allSettled(runningSavepoints)
+  for (const scope of all) endScope(scope)
+}
+
+function endScope(tx: Scope): void {
+  const example = tx.unsafe('')
+  ending.add(tx).add(example.handler)
+  guardQueries(Object.getPrototypeOf(example))
+}
+
+/** `sql.file` sets the text of its query and sends it at once. It cannot be stopped, so a late query stays empty. */
+function guardFiles(tx: Scope): void {
+  const { file } = tx
+  tx.file = (...given: unknown[]) => {
+    const query = file(...given)
+    let { strings } = query
+    return Object.defineProperty(query, 'strings', {
+      get: () => strings,
+      set(read: string[]) {
+        strings = read
+        if (!ending.has(tx)) return
+        strings = ['']
+        query.args = []
+        query.reject(transactionEndedError())
+      },
+    })
+  }
+}
+
+function guardQueries(prototype: Query): void {
+  if (queryClasses.has(prototype)) return
+  queryClasses.add(prototype)
+  const { run } = prototype
+  prototype.run = function (this: Query) {
+    const isRefused = ending.has(this.handler) && !isBranchEnd(this.strings[0])
+    return isRefused ? this.reject(transactionEndedError()) : run.call(this)
+  }
+}

@@ -1,0 +1,13 @@
+/** The entry points of the libraries. `otherCopy` bundles this file. */
+export { fromAdapter } from 'holdfast/adapter'
+export { holdfast as onDrizzle } from 'holdfast/drizzle'
+export { holdfast as onKnex } from 'holdfast/knex'
+export { holdfast as onKysely } from 'holdfast/kysely'
+export { holdfast as onMikroOrm } from 'holdfast/mikro-orm'
+export { holdfast as onPg } from 'holdfast/pg'
+export { holdfast as onPglite } from 'holdfast/pglite'
+export { holdfast as onPostgresJs } from 'holdfast/postgres-js'
+export { holdfast as onPrisma } from 'holdfast/prisma'
+export { holdfast as onSequelize } from 'holdfast/sequelize'
+export { holdfast as onSqlite } from 'holdfast/sqlite'
+export { holdfast as onTypeOrm } from 'holdfast/typeorm'
