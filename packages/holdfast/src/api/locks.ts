@@ -108,7 +108,7 @@ function queuesOf(place: object): LocalQueues {
 }
 
 export interface LeaderOptions {
-  /** If the leader's process is killed, its leadership expires after this time. Default 10,000. */
+  /** If the leader's process is killed, its leadership expires after this time. Default 10,000, and the session timeout with ZooKeeper. */
   readonly ttlMs?: number | undefined
   /** How often `observe` polls. Default 1,000. */
   readonly pollIntervalMs?: number | undefined
@@ -122,7 +122,7 @@ export interface LeaderOptions {
 }
 
 const LeaderSchema = v.object({
-  ttlMs: v.optional(durationMs(), 10_000),
+  ttlMs: v.optional(durationMs()),
   pollIntervalMs: v.optional(durationMs(), 1_000),
   campaignDelayMs: privateOption(v.optional(durationMs({ min: 0 }), 1_000)),
   locks: v.optional(

@@ -24,7 +24,7 @@ import { LOCK_OBSERVER, type LockObserver } from './observer.ts'
 
 export interface ElectionSettings {
   readonly work: (term: Term) => Promise<void>
-  readonly ttlMs: number
+  readonly ttlMs?: number | undefined
   readonly pollIntervalMs: number
   readonly campaignDelayMs: number
 }

@@ -12,7 +12,12 @@ export interface LockRequest {
   /** The number of concurrent holders: 1 for exclusive, the permits of a semaphore, `Infinity` for shared. */
   readonly limit: number
   readonly ttlMs: number
+  /** True if the caller has set no `ttlMs`, so that the engine may grant a longer one. */
+  readonly isDefaultTtl?: boolean
 }
+
+/** The default `ttlMs` of the engines that can grant any time. */
+export const DEFAULT_TTL_MS = 10_000
 
 /** The token and lease of a granted lock. */
 export interface Grant {
@@ -61,8 +66,8 @@ export interface LockEngine {
   readonly clock: Clock
   /** True if calls run in the order in which they were made. A request can then follow a release at once. */
   readonly isPipelined?: boolean
-  /** Returns the allowed range of `ttlMs`. With ZooKeeper, the range can change with each session. */
-  ttlBounds(): { readonly minMs: number; readonly maxMs: number }
+  /** Returns the allowed range of `ttlMs`, and its default. With ZooKeeper, they can change with each session. */
+  ttlBounds(): { readonly minMs: number; readonly defaultMs: number; readonly maxMs: number }
   /** Logs the settings of the server that endanger locks. Called once, on first use. Never rejects. */
   warnOfRisks?(log: Log): Promise<void>
   /** Joins the queue, or renews this holder's entry for another `ttlMs`. */

@@ -27,9 +27,9 @@ import type { LockKeeper } from './renewal.ts'
 export interface TryAcquireOptions {
   /**
    * If the holder is killed, the lock expires after this time. While the holder is running, the lock is
-   * renewed automatically. Default 10,000.
+   * renewed automatically. Default 10,000, and the session timeout with ZooKeeper.
    */
-  readonly ttlMs?: number
+  readonly ttlMs?: number | undefined
   /** Aborts the request. Default: none. */
   readonly signal?: AbortSignal
 }
@@ -177,7 +177,7 @@ export interface Locks extends AsyncDisposable {
 }
 
 const TryOptions = v.object({
-  ttlMs: v.optional(durationMs(), 10_000),
+  ttlMs: v.optional(durationMs()),
   signal: v.optional(abortSignal),
 } satisfies EntriesOf<TryAcquireOptions>)
 const WaitOptions = v.object({
@@ -375,16 +375,25 @@ export class EngineLocks implements Locks {
     return channels.lock.trace(call, run, (lock) => ({ acquired: lock !== undefined }))
   }
 
-  #request(subject: string, name: string, { mode, limit }: Kind, ttlMs: number): LockRequest {
-    checkArguments(subject, isName('name', name), isTtlOf(this.engine, ttlMs))
+  #request(subject: string, name: string, { mode, limit }: Kind, given: number | undefined): LockRequest {
+    checkArguments(subject, isName('name', name), isTtlOf(this.engine, given))
+    const ttlMs = Math.floor(given ?? this.engine.ttlBounds().defaultMs)
     this.#count += 1
-    return { name, holder: `${this.#owner}/${this.#count}`, mode, limit, ttlMs: Math.floor(ttlMs) }
+    return {
+      name,
+      holder: `${this.#owner}/${this.#count}`,
+      mode,
+      limit,
+      ttlMs,
+      isDefaultTtl: given === undefined,
+    }
   }
 }
 
-export function isTtlOf(engine: LockEngine, ttlMs: number): Check {
+export function isTtlOf(engine: LockEngine, ttlMs: number | undefined): Check {
   const { minMs, maxMs } = engine.ttlBounds()
   return (
+    ttlMs === undefined ||
     (ttlMs >= minMs && ttlMs <= maxMs) ||
     `ttlMs must be from ${minMs} to ${maxMs} milliseconds with ${engine.name}, got ${ttlMs}`
   )

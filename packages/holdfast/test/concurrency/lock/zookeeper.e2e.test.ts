@@ -88,6 +88,11 @@ describeWith(await zookeeperServer(), 'ZooKeeper', (url) => {
     await until(async () => proxy.connections() === 0, { what: 'the end of the connections' })
   })
 
+  it('works with the defaults of Holdfast and of the client, on the first request and on later ones', async () => {
+    await using locks = locksOn(zookeeperLocks(() => zookeeper.createClient(url)))
+    for (const name of ['first', 'second']) expect(await locks.withLock(name, () => 'held')).toBe('held')
+  })
+
   it('reports the session timeout as the granted ttlMs', async () => {
     await using locks = locksOn(zookeeperLocks(open))
     await using lock = await locks.acquire('granted', { ttlMs: 60_000 })

@@ -10,7 +10,14 @@ import {
   resolveOptions,
   storedName,
 } from '../../../core/validation/option-schemas.ts'
-import type { LockEngine, LockEntryInfo, LockInfo, LockReply, LockRequest } from '../engine.ts'
+import {
+  DEFAULT_TTL_MS,
+  type LockEngine,
+  type LockEntryInfo,
+  type LockInfo,
+  type LockReply,
+  type LockRequest,
+} from '../engine.ts'
 import { clientClosed, diagnoseEngineError } from '../errors.ts'
 import { describeQueue, heldBy, holdsAt, LOCK_LIMIT_MAX, predecessorOf, type QueueEntry } from '../queue.ts'
 import type { EtcdLike, EtcdRangeResponse, EtcdWatcher } from './etcd-client.ts'
@@ -94,7 +101,7 @@ class EtcdEngine implements LockEngine {
   }
 
   ttlBounds() {
-    return { minMs: ETCD_TTL_MIN_MS, maxMs: 2_147_483_647 }
+    return { minMs: ETCD_TTL_MIN_MS, defaultMs: DEFAULT_TTL_MS, maxMs: 2_147_483_647 }
   }
 
   async enqueue(request: LockRequest, { wait }: { readonly wait: boolean }): Promise<LockReply> {

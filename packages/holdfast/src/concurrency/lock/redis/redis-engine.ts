@@ -11,14 +11,15 @@ import {
   TIMER_MAX_MS,
 } from '../../../core/validation/option-schemas.ts'
 import { ROUNDING_MS, TTL_MIN_MS } from '../../../primitives/lease/lease-deadline.ts'
-import type {
-  Grant,
-  LockEngine,
-  LockEntryInfo,
-  LockInfo,
-  LockMode,
-  LockReply,
-  LockRequest,
+import {
+  DEFAULT_TTL_MS,
+  type Grant,
+  type LockEngine,
+  type LockEntryInfo,
+  type LockInfo,
+  type LockMode,
+  type LockReply,
+  type LockRequest,
 } from '../engine.ts'
 import { clientClosed, diagnoseEngineError } from '../errors.ts'
 import { describeQueue, ENTRIES_MAX, heldBy, LOCK_LIMIT_MAX, type QueueEntry } from '../queue.ts'
@@ -108,7 +109,7 @@ class RedisEngine implements LockEngine {
   }
 
   ttlBounds() {
-    return { minMs: TTL_MIN_MS, maxMs: TIMER_MAX_MS }
+    return { minMs: TTL_MIN_MS, defaultMs: DEFAULT_TTL_MS, maxMs: TIMER_MAX_MS }
   }
 
   warnOfRisks(log: Log): Promise<void> {

@@ -7,7 +7,13 @@ import { type Listening, listen, notify } from '../../../store/notifications.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import { URGENT } from '../../../store/transaction/transaction-options.ts'
-import type { LockEngine, LockInfo, LockReply, LockRequest } from '../engine.ts'
+import {
+  DEFAULT_TTL_MS,
+  type LockEngine,
+  type LockInfo,
+  type LockReply,
+  type LockRequest,
+} from '../engine.ts'
 import { describeQueue, ENTRIES_MAX, heldBy, holdsAt } from '../queue.ts'
 import { renewWithOthers, sharesRenewals } from './shared-renewals.ts'
 import {
@@ -76,7 +82,7 @@ class StoreEngine implements LockEngine {
   }
 
   ttlBounds() {
-    return { minMs: TTL_MIN_MS, maxMs: TIMER_MAX_MS }
+    return { minMs: TTL_MIN_MS, defaultMs: DEFAULT_TTL_MS, maxMs: TIMER_MAX_MS }
   }
 
   async enqueue(request: LockRequest, { wait }: { readonly wait: boolean }): Promise<LockReply> {

@@ -40,7 +40,8 @@ const Options = v.object({
  *
  * With three servers, holders keep their locks if a follower is killed, frozen or cut off. During a network
  * partition, they keep working on
- * the majority side. The time to live is the session timeout, and a lower `ttlMs` is refused.
+ * the majority side. The time to live is the session timeout, which is 30 s unless
+ * you pass another to the client. A lower `ttlMs` is refused.
  *
  * `open` must return a new client, and is called again when the session has expired. The engine connects and
  * closes these clients.
@@ -56,6 +57,9 @@ export function zookeeperLocks(open: () => ZookeeperLike, options: ZookeeperLock
   const { root, clock } = resolveOptions('zookeeperLocks', Options, options)
   return new ZookeeperEngine(open, root, clock)
 }
+
+/** The default of node-zookeeper-client. It paces the first request, before the server has agreed to a timeout. */
+const USUAL_SESSION_MS = 30_000
 
 interface Waiter {
   readonly wake: () => void
@@ -83,14 +87,15 @@ class ZookeeperEngine implements LockEngine {
   }
 
   ttlBounds() {
-    return { minMs: this.#session?.timeoutMs ?? 1, maxMs: 2_147_483_647 }
+    const sessionMs = this.#session?.timeoutMs
+    return { minMs: sessionMs ?? 1, defaultMs: sessionMs ?? USUAL_SESSION_MS, maxMs: 2_147_483_647 }
   }
 
   async enqueue(request: LockRequest, { wait }: { readonly wait: boolean }): Promise<LockReply> {
     const { name, holder } = request
     const session = await this.#connected()
     const ttlMs = session.timeoutMs
-    if (request.ttlMs < ttlMs) {
+    if (request.ttlMs < ttlMs && !request.isDefaultTtl) {
       throw new HoldfastError('CONFIG_INVALID', {
         subject: 'locks.acquire',
         problems: [
