@@ -67,7 +67,7 @@ it.each([
   [
     ['--store', 'postgres://127.0.0.1:1/x'],
     1,
-    /^bank: PostgreSQL could not be reached \(.*ECONNREFUSED.*\)\n$/,
+    /^bank: PostgreSQL could not be reached at \S+ \(.*ECONNREFUSED.*\)\n$/,
   ],
 ])('prints a one-line error for %j', (args, code, sentence) => {
   const { status, stderr } = spawnSync(process.execPath, ['--import', 'tsx', fileURLToPath(main), ...args], {

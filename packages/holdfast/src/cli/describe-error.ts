@@ -52,14 +52,14 @@ export function describeCommandError(error: unknown): DescribedError {
 }
 
 /** Returns the driver's message in parentheses, to show the actual cause, such as a wrong password. */
-function driverMessage({ code: ours, cause }: Error & { readonly code: string }): string {
+function driverMessage({ code: ours, message: said, cause }: Error & { readonly code: string }): string {
   if (![...UNAVAILABLE, 'STATEMENT_FAILED'].includes(ours) || !(cause instanceof Error)) return ''
   const { code, message, errors } = cause as Error & { code?: string; errors?: unknown[] }
   // Node reports one error for each IP address of the host. They are alike, so the first is enough.
   const first = errors?.[0]
   const text = message === '' && first instanceof Error ? first.message : message
   const detail = text || code
-  return detail === undefined ? '' : ` (${detail})`
+  return detail === undefined || said.includes(detail) ? '' : ` (${detail})`
 }
 
 /** Returns advice to append to the error message, or an empty string. */

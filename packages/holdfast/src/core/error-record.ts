@@ -164,8 +164,9 @@ function issuesOf({ name, issues }: Thrown): string | undefined {
   return issues.map(({ path, message }) => `${['$', ...path].map(String).join('.')}: ${message}`).join('; ')
 }
 
+/** A number that directly follows a colon is a port, as in `api.example.com:443`. */
 const STATUS_IN_TEXT =
-  /(?:^|[(:]\s*|\b(?:HTTP\S*|status|code|error|with|answered|responded|replied|returned|said|got)\W{1,3})([45]\d\d)\b(?![.-]?\d)/i
+  /(?:^|\(\s*|:\s+|\b(?:HTTP\S*|status|code|error|with|answered|responded|replied|returned|said|got)(?<![./]\w+)\W{1,3})([45]\d\d)\b(?![.-]?\d)/i
 
 function codeOf(error: Thrown, message: string): string | undefined {
   const code = error.originalCode ?? error.code
@@ -179,8 +180,8 @@ function statusOf(error: Thrown, message: string): string | undefined {
   const field = [status, statusCode, response?.status, response?.statusCode, details?.status].find(
     Number.isInteger,
   )
-  const named = [...message.matchAll(/\b([45]\d\d) (?=([A-Z]\w+))/g)].find(([, number = '', word = '']) =>
-    STATUS_CODES[number]?.startsWith(word),
+  const named = [...message.matchAll(/(?<!:)\b([45]\d\d) (?=([A-Z]\w+))/g)].find(
+    ([, number = '', word = '']) => STATUS_CODES[number]?.startsWith(word),
   )
   return field?.toString() ?? named?.[1] ?? STATUS_IN_TEXT.exec(message)?.[1]
 }

@@ -186,7 +186,7 @@ describe('the command line', () => {
       '--verbose',
     ])
     expect(code).toBe(2)
-    expect(err).toMatch(/could not be reached \(.*ECONNREFUSED.*\): check the address/)
+    expect(err).toMatch(/could not be reached at 127.0.0.1:\d+ \(.*ECONNREFUSED.*\): check the address/)
     expect(err).not.toMatch(/sesame/)
   })
 

@@ -11,6 +11,7 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { deferred } from '../../core/time/deferred.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
+import { addressIn } from '../../store/engine/address-in.ts'
 import type {
   BeginOptions,
   Engine,
@@ -396,9 +397,10 @@ function openTransaction<Tx>(
 }
 
 function beginFailed({ name }: { name: string }, cause: unknown): Error {
+  const server = addressIn(cause)
   return new HoldfastError(
     'STORE_UNAVAILABLE',
-    { reason: `${name} could not begin a transaction` },
+    { reason: `${name} could not begin a transaction${server === undefined ? '' : ` at ${server}`}` },
     { cause },
   )
 }

@@ -155,7 +155,8 @@ const storeErrors = {
       `the database rejected the statement${d.sqlState === undefined ? '' : ` (${d.sqlState})`}${d.hint === undefined ? '' : `: ${d.hint}`}`,
     cause:
       'The database rejected the statement. `sqlState` is the SQLSTATE or the SQLite result code. `sqlState` is undefined if a trigger or row-level security skipped a versioned update.',
-    remedy: "Read `hint` and the driver's error in `cause`.",
+    remedy:
+      "Read `hint` and the driver's error in `cause`. The hint has the database's own text, unless that may quote a value.",
   },
   STORE_UNAVAILABLE: {
     outcome: 'not-applied',

@@ -88,7 +88,7 @@ export class PostgresEngine implements Engine {
       return new PostgresSession(client, this.pool, this.#options, options, leave)
     } catch (error) {
       leave()
-      throw translatePostgresError(error, 'connect')
+      throw translatePostgresError(error, 'connect', this.pool)
     }
   }
 

@@ -1,7 +1,9 @@
 import type { ConstraintKind } from '../../core/errors/error-table.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { addressIn } from '../engine/address-in.ts'
 import { REMOVED_MESSAGE, SEALED } from '../sql/sealed.ts'
 import { TABLE_PREFIX } from '../sql/table-prefix.ts'
+import type { PgPoolLike } from './postgres-client.ts'
 
 interface PgErrorLike extends Error {
   readonly code?: string
@@ -116,7 +118,7 @@ const TABLE: Readonly<Record<string, ErrorFactory>> = {
       'STATEMENT_FAILED',
       {
         sqlState: '42501',
-        hint: 'the role lacks a privilege; docs/reference/rights.md lists the required privileges',
+        hint: `the role lacks a privilege (${textWithoutValues(cause) ?? 'permission denied'}); docs/reference/rights.md lists the required privileges`,
       },
       { cause },
     ),
@@ -144,17 +146,20 @@ const LOST_TEXT =
 /** The message of a pool that is used after `pool.end()`. */
 const ENDED_TEXT = /after calling end on the pool/i
 
-/** Translates an error of `pg` to a HoldfastError. */
-export function translatePostgresError(error: unknown, phase: RequestPhase): unknown {
+/** Translates an error of `pg` to a HoldfastError. With `pool`, a failure to connect names its server. */
+export function translatePostgresError(error: unknown, phase: RequestPhase, pool?: PgPoolLike): unknown {
   if (!(error instanceof Error) || isHoldfastError(error)) return error
   const pgError = error as PgErrorLike
   const { code } = pgError
   if (pgError.severity === undefined) {
     if (ENDED_TEXT.test(error.message)) return new HoldfastError('STORE_CLOSED', undefined, { cause: error })
     // Every failure to connect counts as unavailability, including TLS errors and invalid settings.
-    if (phase === 'connect' || (code !== undefined && LOST.has(code)) || LOST_TEXT.test(error.message)) {
-      return unavailable(phase === 'connect' ? 'could not be reached' : 'lost the connection')(pgError, phase)
+    if (phase === 'connect') {
+      const server = serverOf(pgError, pool)
+      return unavailable(`could not be reached${server === undefined ? '' : ` at ${server}`}`)(pgError, phase)
     }
+    if (LOST.has(code ?? '') || LOST_TEXT.test(error.message))
+      return unavailable('lost the connection')(pgError, phase)
     return error
   }
   if (MISSING_RELATION.includes(code ?? '')) {
@@ -166,8 +171,54 @@ export function translatePostgresError(error: unknown, phase: RequestPhase): unk
   const make = code === undefined ? undefined : (TABLE[code] ?? TABLE[code.slice(0, 2)])
   return (
     make?.(pgError, phase) ??
-    new HoldfastError('STATEMENT_FAILED', { sqlState: code, hint: undefined }, { cause: error })
+    new HoldfastError(
+      'STATEMENT_FAILED',
+      { sqlState: code, hint: textWithoutValues(pgError) },
+      { cause: error },
+    )
   )
+}
+
+/**
+ * The SQLSTATEs and classes whose text names only tables, columns, functions and types. The others can quote a value:
+ * `22P02` quotes its input, and `42601` a part of the statement, which may be a literal.
+ */
+const NAMES_ONLY = new Set([
+  '21000', // more than one row
+  '22001', // value too long for its type
+  '22012', // division by zero
+  '25001', // cannot run inside a transaction block
+  '2BP01', // dependent objects exist
+  '3B', // savepoint
+  '3F000', // missing schema
+  '42', // missing, duplicate or ambiguous names, and types that do not fit
+  '54', // a limit of the program
+  '55000', // object not in the required state
+])
+
+/** The text of a syntax error that points at a keyword, a name or a sign, and not at a literal. */
+const SYNTAX_WITHOUT_LITERAL = /^syntax error at (?:end of input|or near "[^\d'$]+")$/
+
+/** Returns the server's text, unless it may quote a value. */
+function textWithoutValues({ code = '', message, routine }: PgErrorLike): string | undefined {
+  if (routine === 'exec_stmt_raise') return undefined // a function can raise any text under any code
+  if (code === '42601' && /["']/.test(message))
+    return SYNTAX_WITHOUT_LITERAL.test(message) ? message : undefined
+  return NAMES_ONLY.has(code) || NAMES_ONLY.has(code.slice(0, 2)) ? message : undefined
+}
+
+/** Returns "host:port", or the path of a socket. Never returns the user or the password. */
+function serverOf(error: PgErrorLike, pool: PgPoolLike | undefined): string | undefined {
+  try {
+    // A client that does not connect resolves the address as the pool's clients do, also from PGHOST.
+    if (pool?.Client !== undefined) {
+      const { host, port } = new pool.Client(pool.options)
+      if (typeof host === 'string') return host.startsWith('/') ? host : `${host}:${port}`
+    }
+  } catch {
+    // The address itself is invalid, which `cause` reports.
+  }
+  return addressIn(error)
 }
 
 /** Returns why a connection ended, from its first error event. */

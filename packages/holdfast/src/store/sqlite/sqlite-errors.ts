@@ -107,6 +107,10 @@ export function isFull(error: unknown): boolean {
   return resultCode(error) === 13
 }
 
+/** SQLite has one code for most errors. These texts name only tables, columns and functions, and quote no value. */
+const NAMES_ONLY =
+  /^(?:no such \w+: [^"]+$|ambiguous column name|table \S+ has |\d+ values for|\w+ \S+ already exists|duplicate column name|wrong number of arguments|datatype mismatch|incomplete input|near "[^\d']+": syntax error)/
+
 export function translateSqliteError(error: unknown): unknown {
   if (isHoldfastError(error)) return error
   const code = resultCode(error)
@@ -125,7 +129,10 @@ export function translateSqliteError(error: unknown): unknown {
     make?.(cause) ??
     new HoldfastError(
       'STATEMENT_FAILED',
-      { sqlState: cause.code ?? `SQLITE_${code}`, hint: undefined },
+      {
+        sqlState: cause.code ?? `SQLITE_${code}`,
+        hint: NAMES_ONLY.test(cause.message) ? cause.message : undefined,
+      },
       { cause },
     )
   )

@@ -78,3 +78,16 @@ it('leaves addresses without a password alone, and cleans mistyped ones in input
     headers: { authorization: `Basic ${btoa('shop:a@b')}` },
   })
 })
+
+it.each([
+  'cannot reach api.example.com:443',
+  'POST https://mail.example.com:465/send timed out',
+  'no route to [::1]:587',
+  'cannot reach api.example.status:443',
+])('takes no port for an HTTP status: %s', (message) => {
+  expect(recordError(fail(message)).code).toBeUndefined()
+})
+
+it('finds a status beside a port', () => {
+  expect(recordError(fail('POST https://api.example.com:443/pay: 503')).code).toBe('503')
+})
