@@ -252,7 +252,7 @@ const SUBJECTS: readonly Subject[] = [
     rows: {
       result: [options()],
       state: NOTHING,
-      cancel: [options()],
+      cancel: [must(tx, 'left out')],
       signal: [must('n'), anything(), options()],
     },
   },

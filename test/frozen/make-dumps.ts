@@ -59,8 +59,8 @@ async function freeze(dialect: string, url: string, dump: () => string): Promise
     await note(tx, 'given', JSON.stringify({ key, context, id: String(id), token: String(lock.token) }))
     // The worker does not see these before the dump, which blocks this process.
     await shop.checkout.start(tx, 'new', { id: 'new' })
-    await shop.checkout.get('signalled').signal('approved', null, { tx })
-    await shop.checkout.get('cancelled').cancel({ tx })
+    await shop.checkout.get('signalled').signal(tx, 'approved', null)
+    await shop.checkout.get('cancelled').cancel(tx)
     await shop.orders.publish(tx, 'placed', { key: 'parked', name: 'unsent' })
   })
   const file = new URL(`dumps/${manifest.version}.${dialect}.sql`, import.meta.url)

@@ -54,7 +54,7 @@ export function withoutOutbox(hf: Hf, broker: Broker): Hf {
     ...hf,
     topic: (topic, definition) => ({
       ...hf.topic(topic, definition),
-      async publish(tx, type, data) {
+      async publish(tx: OwnTransaction, type, data) {
         const id = crypto.randomUUID()
         const payload = JSON.stringify({ type, data })
         const message = {

@@ -85,7 +85,7 @@ export async function startHoldfastSite(
         confirm,
       })
     }
-    const saw = (await replica.get(name, key, { tx })).versions.map(nameOf)
+    const saw = (await replica.get(tx, name, key)).versions.map(nameOf)
     const change =
       kind === 'delete'
         ? await replica.delete(tx, name, key, { confirm })

@@ -42,10 +42,11 @@ import {
   type Staleness,
 } from '../replication/replica/status.ts'
 import { type Change, putRecord, updateRecord, WriteOptions } from '../replication/replica/write.ts'
+import { isHoldfast, splitTx } from '../store/orm/call-in.ts'
 import type { Store, Transaction } from '../store/store.ts'
 import type { Holdfast } from './holdfast.ts'
 import { inTransactionOf } from './in-transaction.ts'
-import { internalsOf, WORK, type WorkDefinition } from './internals.ts'
+import { type AnyHoldfast, INTERNALS, internalsOf, WORK, type WorkDefinition } from './internals.ts'
 import { type ChangesTopic, defineChangeTopics } from './replica-changes.ts'
 
 /** The background work of a replica. Its methods need a worker of this process that runs it. */
@@ -70,13 +71,13 @@ export interface RecordReplica<Tx, C extends Collections> {
   readonly id: ReplicaId
   readonly members: readonly ReplicaId[]
   /**
-   * Writes a record and publishes the change, both in `tx`. The value replaces all stored versions. To
+   * Writes a record and publishes the change, both in `tx`. If you have no other writes, pass `hf`. The value replaces all stored versions. To
    * replace only the versions from an earlier read, pass that read's `context`.
    * @throws REPLICA_STALE_CONTEXT, REPLICA_BEHIND, REPLICA_SIBLINGS, PAYLOAD_INVALID: nothing was written;
    * CONFIG_INVALID if the collection has a `Mergeable`, which only `update` can change
    */
   put<Name extends PlainName<C>>(
-    tx: Tx,
+    tx: Tx | AnyHoldfast,
     collection: Name,
     key: string,
     value: WrittenValueOf<C, Name>,
@@ -97,7 +98,7 @@ export interface RecordReplica<Tx, C extends Collections> {
    * ```
    */
   update<Name extends CollectionName<C>>(
-    tx: Tx,
+    tx: Tx | AnyHoldfast,
     collection: Name,
     key: string,
     change: ChangeOf<C, Name>,
@@ -107,9 +108,14 @@ export interface RecordReplica<Tx, C extends Collections> {
    * Deletes the versions that the writer has seen. Returns undefined if there is nothing to delete.
    * @throws CONFIG_INVALID if the collection has a `Mergeable`
    */
-  delete(tx: Tx, collection: PlainName<C>, key: string, options?: WriteOptions): Promise<Change | undefined>
+  delete(
+    tx: Tx | AnyHoldfast,
+    collection: PlainName<C>,
+    key: string,
+    options?: WriteOptions,
+  ): Promise<Change | undefined>
   /**
-   * Reads a record from this database, in `options.tx` if given. The result has the context for the next
+   * Reads a record from this database, in `tx` if you pass it first. The result has the context for the next
    * write.
    * @throws REPLICA_BEHIND if the writes in `atLeast` do not arrive within `waitTimeoutMs`;
    * PAYLOAD_INVALID if the value does not fit this member's schema; REPLICA_MERGE_FAILED
@@ -117,10 +123,13 @@ export interface RecordReplica<Tx, C extends Collections> {
   get<Name extends CollectionName<C>>(
     collection: Name,
     key: string,
-    options?: ReadOptions & {
-      /** Reads in this transaction. Default: outside your transactions. */
-      readonly tx?: Tx
-    },
+    options?: ReadOptions,
+  ): Promise<FoundRecord<ValueOf<C, Name>>>
+  get<Name extends CollectionName<C>>(
+    tx: Tx | AnyHoldfast,
+    collection: Name,
+    key: string,
+    options?: ReadOptions,
   ): Promise<FoundRecord<ValueOf<C, Name>>>
   /**
    * Returns one page of the records in this database, sorted by the code points of their keys. Deleted records
@@ -134,10 +143,12 @@ export interface RecordReplica<Tx, C extends Collections> {
    */
   list<Name extends CollectionName<C>>(
     collection: Name,
-    options?: ListRecordsOptions & {
-      /** Reads in this transaction. Default: outside your transactions. */
-      readonly tx?: Tx
-    },
+    options?: ListRecordsOptions,
+  ): Promise<RecordPage<ValueOf<C, Name>>>
+  list<Name extends CollectionName<C>>(
+    tx: Tx | AnyHoldfast,
+    collection: Name,
+    options?: ListRecordsOptions,
   ): Promise<RecordPage<ValueOf<C, Name>>>
   /**
    * Returns the topic of a collection with `changes: true`. Each transaction that writes, deletes or merges a
@@ -148,7 +159,7 @@ export interface RecordReplica<Tx, C extends Collections> {
    * @example
    * ```ts
    * const report = replica.changes('cart').consumer('report', {
-   *   changed: async (tx, { key }) => console.log(await replica.get('cart', key, { tx })),
+   *   changed: async (tx, { key }) => console.log(await replica.get(tx, 'cart', key)),
    * })
    * ```
    */
@@ -173,9 +184,6 @@ export interface RecordReplica<Tx, C extends Collections> {
 }
 
 const UpdateOptions = v.pick(WriteOptions, ['confirm'])
-/** `tx` is checked when the call joins it. */
-const GetOptions = v.object({ ...ReadOptions.entries, tx: v.optional(v.unknown()) })
-const ListOptions = v.object({ ...ListRecordsOptions.entries, tx: v.optional(v.unknown()) })
 
 /**
  * Returns this database's replica of a set of records. Members accept writes while they are cut off from each
@@ -217,28 +225,28 @@ export function createReplica<Tx, const C extends Collections>(
     })
   }
 
-  function readIn<T>(
-    subject: string,
-    given: { tx?: unknown },
-    read: (on: Store | Transaction) => Promise<T>,
-  ) {
+  function readIn<T>(subject: string, tx: unknown, read: (on: Store | Transaction) => Promise<T>) {
     const body = (on: Store | Transaction) => checked(read(on), on)
-    return 'tx' in given ? inTransactionOf(subject, hf, given.tx, body) : body(store)
+    return isHoldfast(tx) && tx[INTERNALS].store === store
+      ? body(store)
+      : inTransactionOf(subject, hf, tx, body)
   }
 
   /** Writes in the application's transaction. `write` checks the other arguments, and so runs inside the call. */
   function writeIn<T>(
     subject: string,
-    tx: Tx,
+    tx: unknown,
     record: RecordId,
     write: (open: Transaction, collection: Collection) => Promise<T>,
   ) {
     const body = async (open: Transaction) => {
       checkArguments(subject, isName('key', record.key))
       const collection = collectionOf(subject, settings, record.collection)
-      return inTurn({ subject, store, tx: tx as object, record }, () => write(open, collection))
+      return inTurn({ subject, store, tx: isHoldfast(tx) ? open : (tx as object), record }, () =>
+        write(open, collection),
+      )
     }
-    return inTransactionOf(subject, hf, tx, body, { hasCallback: true })
+    return inTransactionOf(subject, hf, tx, body, { hasCallback: true, mayRunAlone: true })
   }
 
   /** Deletes the record if `value` is undefined. */
@@ -289,19 +297,21 @@ export function createReplica<Tx, const C extends Collections>(
         )
         return putIn(open, collection, key, undefined, resolveOptions('replica.delete', WriteOptions, given))
       }),
-    async get(name, key, given) {
+    async get(...all: unknown[]) {
+      const [tx, name, key, given] = splitTx<[string, string, unknown]>(store, all)
       checkArguments('replica.get', isName('key', key))
       const collection = collectionOf('replica.get', settings, name)
-      const options = resolveOptions('replica.get', GetOptions, given)
+      const options = resolveOptions('replica.get', ReadOptions, given)
       const read = (on: Store | Transaction) =>
         readLocalRecord(on, { id, record: { collection: name, key }, collection }, options)
-      const found = readIn('replica.get', options, read)
+      const found = readIn('replica.get', tx, read)
       return found as Promise<FoundRecord<never>> // the interface declares the type of the values
     },
-    async list(name, given) {
+    async list(...all: unknown[]) {
+      const [tx, name, given] = splitTx<[string, unknown]>(store, all)
       const collection = collectionOf('replica.list', settings, name)
-      const options = resolveOptions('replica.list', ListOptions, given)
-      const page = readIn('replica.list', options, (on) => listRecords(on, collection, options))
+      const options = resolveOptions('replica.list', ListRecordsOptions, given)
+      const page = readIn('replica.list', tx, (on) => listRecords(on, collection, options))
       return page as Promise<RecordPage<never>>
     },
     changes(name) {

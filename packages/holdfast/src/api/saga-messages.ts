@@ -110,13 +110,19 @@ export function sagaHandler<Tx, Data>(
  */
 export function replyToSaga<Tx>(
   hf: Holdfast<Tx>,
-  tx: NoInfer<Tx>,
+  tx: NoInfer<Tx> | AnyHoldfast,
   replyTo: string | undefined,
   reply?: unknown,
 ): Promise<void> {
-  return inTransactionOf('replyToSaga', hf, tx, async (open) => {
-    if (replyTo !== undefined) await hf[INTERNALS].outbox.publish(open, replyMessage(replyTo, reply))
-  })
+  return inTransactionOf(
+    'replyToSaga',
+    hf,
+    tx,
+    async (open) => {
+      if (replyTo !== undefined) await hf[INTERNALS].outbox.publish(open, replyMessage(replyTo, reply))
+    },
+    { mayRunAlone: true },
+  )
 }
 
 /**

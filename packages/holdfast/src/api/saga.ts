@@ -15,8 +15,7 @@ import {
   valueThat,
 } from '../core/validation/option-schemas.ts'
 import type { StandardSchemaV1 } from '../core/validation/standard-schema.ts'
-import { refuseNesting } from '../store/orm/application-tx.ts'
-import { stepsIn } from '../store/orm/call-in.ts'
+import { checkAlone, type HasStore, isHoldfast, stepsIn } from '../store/orm/call-in.ts'
 import type { AnyTransaction, Transaction } from '../store/store.ts'
 import { runSteps, type Steps, wait } from '../store/transaction/steps.ts'
 import type { AnySaga, SagaContext, SignalSchemas, StartOptions } from '../workflows/saga/definition.ts'
@@ -300,48 +299,35 @@ export function createDefinition<Tx, Input, Output, Options, Signals extends Sig
       Signals
     >
   const startedHandle = ({ id, isNew }: Started) => ({ ...handleOf(id, true), isNew })
-  const targetOf = (tx: unknown) => (tx as Partial<AnyHoldfast> | undefined)?.[INTERNALS]
-  function checkTarget(call: string, target: Internals): void {
-    checkArguments(call, target === owner || `the ${kind} was defined with another result of holdfast(db)`)
-    refuseNesting(call, store)
-  }
-  async function startOn(target: Internals, input: unknown, start: unknown, call = subject) {
-    checkTarget(call, target)
+  async function startOn(hf: HasStore, input: unknown, start: unknown, call = subject) {
+    checkAlone(call, store, hf)
     return startedHandle(await startAlone(store, saga, input, resolveStart(call, start)))
   }
-  /** Runs the steps in `tx`, or in a transaction of their own if `tx` is `hf`. */
-  function inTransaction<T>(call: string, tx: unknown, steps: (open: Transaction) => Steps<T>): Promise<T> {
-    const target = targetOf(tx)
-    if (target === undefined) return stepsIn(tx as AnyTransaction, { subject: call, store }, steps)
-    return (async () => {
-      checkTarget(call, target)
-      return store.transaction(async (open) => runSteps(steps(open)), { isolation: 'read-committed' })
-    })()
-  }
+  const inTransaction = <T>(call: string, tx: unknown, steps: (open: Transaction) => Steps<T>) =>
+    stepsIn(tx as AnyTransaction, { subject: call, store, mayRunAlone: true }, steps)
   const prepareItems = (items: unknown) => prepareMany(store, saga, items, resolveStart)
   return {
     [WORK]: { owner, saga },
     name,
     start(tx, input, start) {
-      const target = targetOf(tx)
-      if (target) return startOn(target, input, start)
+      if (isHoldfast(tx)) return startOn(tx, input, start)
       return stepsIn(tx as AnyTransaction, { subject, store }, function* (open) {
         const row = yield* wait(prepareStart(store, saga, input, resolveStart(subject, start)))
         return startedHandle(yield* startSteps(open, row))
       })
     },
     startMany(tx, items) {
-      const target = targetOf(tx)
-      async function startAll(on: Internals) {
-        checkTarget(subject, on)
+      async function startAll(hf: HasStore) {
+        checkAlone(subject, store, hf)
         return (await startTogether(store, await runSteps(prepareItems(items)))).map(startedHandle)
       }
-      if (target) return startAll(target)
+      if (isHoldfast(tx)) return startAll(tx)
       return stepsIn(tx as AnyTransaction, { subject, store }, function* (open) {
         return (yield* startManySteps(open, yield* prepareItems(items))).map(startedHandle)
       })
     },
-    run: async (input, start) => (await startOn(owner, input, start, `run of ${kind} "${name}"`)).result(),
+    run: async (input, start) =>
+      (await startOn({ [INTERNALS]: owner }, input, start, `run of ${kind} "${name}"`)).result(),
     schedule(tx, input, given) {
       const call = `schedule of ${kind} "${name}"`
       return inTransaction(call, tx, function* (open) {

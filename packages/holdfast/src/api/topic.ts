@@ -39,7 +39,14 @@ import type { AnyTransaction, Transaction } from '../store/store.ts'
 import { runSteps } from '../store/transaction/steps.ts'
 import type { CommandTopic } from '../workflows/saga/definition.ts'
 import { type ClientRecord, handleRecord } from './handle-record.ts'
-import { type DefinedConsumer, INTERNALS, type Internals, WORK, type WorkDefinition } from './internals.ts'
+import {
+  type AnyHoldfast,
+  type DefinedConsumer,
+  INTERNALS,
+  type Internals,
+  WORK,
+  type WorkDefinition,
+} from './internals.ts'
 import { type Decode, type Encode, TopicFormat } from './topic-format.ts'
 
 /** The schema of each event type. Any Standard Schema works, for example from zod, valibot or arktype. */
@@ -161,7 +168,8 @@ export interface Topic<Tx, E extends Events> extends CommandTopic<E> {
   readonly name: string
   /**
    * Adds an event to your transaction. If the transaction commits, each consumer handles the event. If it
-   * rolls back, no consumer sees the event.
+   * rolls back, no consumer sees the event. If you have no other writes, pass `hf` instead of `tx`: the event has then
+   * committed when the promise resolves. Inside a callback that has a transaction, only `tx` is accepted.
    *
    * The event travels as JSON, and the schema checks that JSON. A `Date` becomes a string, so its schema must
    * accept a string, as `z.coerce.date()` does.
@@ -177,7 +185,7 @@ export interface Topic<Tx, E extends Events> extends CommandTopic<E> {
    * ```
    */
   publish<Type extends keyof E & string>(
-    tx: Tx,
+    tx: Tx | AnyHoldfast,
     type: Type,
     data: SchemaInput<E[Type]>,
     options?: PublishOptions,
@@ -200,7 +208,7 @@ export interface Topic<Tx, E extends Events> extends CommandTopic<E> {
    * })
    * ```
    */
-  cancel(tx: Tx, id: string): Promise<boolean>
+  cancel(tx: Tx | AnyHoldfast, id: string): Promise<boolean>
   /**
    * Defines a consumer for the list of `hf.worker`. Everything that a handler writes through `tx` takes
    * effect once per event and `name`. Without `holdfast consumers rename`, a new name handles all retained events
@@ -338,7 +346,7 @@ export function defineTopic<Tx, E extends Events>(
     }
   }
 
-  const publishCall = { subject: 'topic.publish', store: owner.store, queues: true }
+  const publishCall = { subject: 'topic.publish', store: owner.store, queues: true, mayRunAlone: true }
 
   function* publish(tx: Transaction, type: string, data: unknown, options: PublishOptions | undefined) {
     const message = yield* format.toMessage(
@@ -361,10 +369,14 @@ export function defineTopic<Tx, E extends Events>(
       stepsIn(tx as AnyTransaction, publishCall, (open) => publish(open, type, data, options)),
 
     cancel: (tx, id) =>
-      stepsIn(tx as AnyTransaction, { subject: 'topic.cancel', store: owner.store }, (open) => {
-        checkArguments('topic.cancel', isName('id', id))
-        return outbox.cancelSteps(open, topic, id)
-      }),
+      stepsIn(
+        tx as AnyTransaction,
+        { subject: 'topic.cancel', store: owner.store, mayRunAlone: true },
+        (open) => {
+          checkArguments('topic.cancel', isName('id', id))
+          return outbox.cancelSteps(open, topic, id)
+        },
+      ),
 
     consumer(name, given, options) {
       checkArguments('topic.consumer', isObject('handlers', given))

@@ -211,7 +211,7 @@ it('runs each callback once as its tenant, with the SQL of the guide', async () 
     paid: (tx) =>
       insert(tx)
         .then(() => job.start(tx, undefined))
-        .then((started) => started.signal('go', 1, { tx })),
+        .then((started) => started.signal(tx, 'go', 1)),
   })
   await tenant.run('acme', () =>
     hf.once({ idempotencyKey: 'k' }, (tx) => insert(tx).then(() => topic.publish(tx, 'paid', 1)), {

@@ -83,7 +83,7 @@ export function callIn<T>(
 }
 
 /** The result of `holdfast(db)`, as far as the store knows it. */
-interface HasStore {
+export interface HasStore {
   readonly [INTERNALS]: { readonly store: Store }
 }
 
@@ -95,7 +95,7 @@ export function isHoldfast(given: unknown): given is HasStore {
 export function checkAlone(subject: string, store: Store, hf: HasStore): void {
   checkArguments(
     subject,
-    hf[INTERNALS].store === store || 'pass the result of holdfast(db) to which this call belongs',
+    hf[INTERNALS].store === store || 'it was defined with another result of holdfast(db)',
   )
   refuseNesting(subject, store)
 }

@@ -4,10 +4,9 @@ import { HoldfastError } from '../../core/errors/errors.ts'
 import { throwIfAborted } from '../../core/time/abort.ts'
 import { checkArguments, isName } from '../../core/validation/arguments.ts'
 import { decodeResult } from '../../core/validation/codec.ts'
-import { abortSignal, resolveOptions, storedName, valueThat } from '../../core/validation/option-schemas.ts'
+import { abortSignal, resolveOptions, storedName } from '../../core/validation/option-schemas.ts'
 import type { SchemaInput } from '../../core/validation/standard-schema.ts'
-import { refuseNesting } from '../../store/orm/application-tx.ts'
-import { callIn } from '../../store/orm/call-in.ts'
+import { callIn, checkAlone, type HasStore, isHoldfast, splitTx } from '../../store/orm/call-in.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { AnyTransaction, Store, Transaction } from '../../store/store.ts'
 import { checkSignal } from './declared-signals.ts'
@@ -55,7 +54,7 @@ export interface SagaHandle<
    * of no return: it has begun its pivot or a confirmation. After true, the saga neither begins its pivot nor completes.
    * A saga that has not begun ends at once, and its id is free: `cancel` and `start` in one transaction move it.
    *
-   * With `tx`, the request counts from the commit. While `tx` is open, the saga can still pass that point, although
+   * Without `tx`, the request commits by itself. With `tx`, it counts from the commit. While `tx` is open, the saga can still pass that point, although
    * the call has returned true. So write "cancelled" to your own tables in a compensation, and not in `tx`.
    * @throws SAGA_NOT_FOUND if the saga does not exist
    * @example
@@ -63,13 +62,11 @@ export interface SagaHandle<
    * await checkout.get(`checkout-${order.id}`).cancel()
    * ```
    */
-  cancel(options?: {
-    /** Makes the call part of this transaction. Default: it commits by itself. */
-    readonly tx?: Tx
-  }): Promise<boolean>
+  cancel(...given: [] | [tx: Tx | HasStore]): Promise<boolean>
   /**
    * Sends a signal, which is stored until the saga calls `s.receive(name)`. Signals with the same name and
-   * `id` are delivered only once. Returns false if the saga has already ended.
+   * `id` are delivered only once. Returns false if the saga has already ended. To send it only if your transaction commits,
+   * pass `tx` first.
    * @throws SAGA_NOT_FOUND if the saga does not exist
    * @throws PAYLOAD_INVALID or CONFIG_INVALID before anything is written, if the payload cannot be stored or the name is invalid,
    * or if they do not fit the saga's option `signals`
@@ -81,19 +78,24 @@ export interface SagaHandle<
    */
   signal<Name extends keyof Signals & string>(
     name: Name,
-    ...rest: SignalArguments<SchemaInput<Signals[Name]>, Tx>
+    ...rest: PayloadArguments<SchemaInput<Signals[Name]>>
+  ): Promise<boolean>
+  signal<Name extends keyof Signals & string>(
+    tx: Tx | HasStore,
+    name: Name,
+    ...rest: PayloadArguments<SchemaInput<Signals[Name]>>
   ): Promise<boolean>
 }
 
-type SignalArguments<Payload, Tx> = undefined extends Payload
-  ? [payload?: Payload, options?: SignalOptions<Tx>]
-  : [payload: Payload, options?: SignalOptions<Tx>]
+type PayloadArguments<Payload> = undefined extends Payload
+  ? [payload?: Payload, options?: SignalOptions]
+  : [payload: Payload, options?: SignalOptions]
 
-interface SignalOptions<Tx> {
+export type SignalArguments = [name: string, payload?: unknown, options?: SignalOptions]
+
+interface SignalOptions {
   /** Identifies duplicates of the signal. Default: each call sends a new signal. */
   readonly id?: string
-  /** Makes the call part of this transaction. Default: it commits by itself. */
-  readonly tx?: Tx
 }
 
 /** The result of a start. */
@@ -106,10 +108,8 @@ export interface StartedHandle<
   readonly isNew: boolean
 }
 
-const transaction = v.optional(valueThat<AnyTransaction>('a transaction', (tx) => Object(tx) === tx))
 const ResultOptions = v.object({ signal: v.optional(abortSignal) })
-const CancelOptions = v.object({ tx: transaction })
-const SignalOptions = v.object({ id: v.optional(storedName(400)), tx: transaction })
+const SignalOptions = v.object({ id: v.optional(storedName(400)) })
 
 /** With `of`, the handle reaches only a saga of that definition. `isStarted` means that a start has checked the name. */
 export function sagaHandle<Output>(
@@ -122,10 +122,10 @@ export function sagaHandle<Output>(
     readonly signals?: SignalSchemas | undefined
   },
 ): SagaHandle<Output> {
-  /** Runs a change in the `given` transaction or a new transaction. Wakes local runners after the commit. */
+  /** Runs a change in the `given` transaction, or in a new one if that is `hf`. Wakes local runners after the commit. */
   function change(
     subject: string,
-    given: AnyTransaction | undefined,
+    given: AnyTransaction,
     prepare: () => (tx: Transaction) => Promise<boolean>,
   ): Promise<boolean> {
     async function apply(tx: Transaction, work = prepare()): Promise<boolean> {
@@ -137,12 +137,12 @@ export function sagaHandle<Output>(
         throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
       return changed
     }
-    async function inNewTransaction(): Promise<boolean> {
+    async function inNewTransaction(hf: HasStore): Promise<boolean> {
       const work = prepare()
-      refuseNesting(subject, store)
+      checkAlone(subject, store, hf)
       return store.transaction((tx) => apply(tx, work), { isolation: 'read-committed' })
     }
-    return given === undefined ? inNewTransaction() : callIn(given, { subject, store }, apply)
+    return isHoldfast(given) ? inNewTransaction(given) : callIn(given, { subject, store }, apply)
   }
 
   return {
@@ -163,13 +163,16 @@ export function sagaHandle<Output>(
       if (row === undefined) throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
       return row.state
     },
-    cancel: (options = {}) =>
-      change('saga.cancel', options?.tx, () => {
-        resolveOptions('saga.cancel', CancelOptions, options)
-        return (tx) => cancelIfPossible(tx, { id, name: of?.name, isExact: options.tx === undefined })
-      }),
-    signal: (name: string, payload?: unknown, options: SignalOptions<AnyTransaction> = {}) =>
-      change('saga.signal', options?.tx, () => {
+    cancel(...given) {
+      const [on, unexpected] = splitTx(store, given)
+      return change('saga.cancel', on, () => {
+        checkArguments('saga.cancel', unexpected === undefined || 'the only argument is tx')
+        return (tx) => cancelIfPossible(tx, { id, name: of?.name, isExact: isHoldfast(on) })
+      })
+    },
+    signal(...given: unknown[]) {
+      const [on, name, payload, options] = splitTx<SignalArguments>(store, given)
+      return change('saga.signal', on, () => {
         const { id: signalId } = resolveOptions('saga.signal', SignalOptions, options)
         checkArguments(
           'saga.signal',
@@ -188,7 +191,8 @@ export function sagaHandle<Output>(
           await checkSignal('saga.signal', of?.signals, name, payload)
           return insertSignal(tx, signal)
         }
-      }),
+      })
+    },
   }
 }
 

@@ -41,7 +41,7 @@ describe.each(storeKinds)('a start on %s', (kind) => {
       const first = await job.start(hf, 'old', { id: 'a', delayMs: HOUR })
       expect(await first.state()).toBe('scheduled')
       const move = async (tx?: Parameters<Parameters<typeof hf.transaction>[0]>[0]) => [
-        await first.cancel(tx && { tx }),
+        await first.cancel(tx ?? hf),
         (await job.start(tx ?? hf, 'new', { id: 'a', delayMs: 3 * HOUR })).isNew,
       ]
       expect(await (form === 'two calls' ? move() : hf.transaction(move))).toEqual([true, true])
@@ -59,7 +59,7 @@ describe.each(storeKinds)('a start on %s', (kind) => {
     })
     const first = await job.start(hf, 'old', { id: 'a', delayMs: HOUR })
     const moved = hf.transaction(async (tx) => {
-      await first.cancel({ tx })
+      await first.cancel(tx)
       await job.start(tx, 'new', { id: 'a' })
       throw new Error('rolled back')
     })
@@ -113,7 +113,7 @@ describe.each(storeKinds)('a start on %s', (kind) => {
       await begun.promise
       const next = await (how === 'two calls'
         ? old.cancel().then(() => sync.start(hf, 2))
-        : hf.transaction((tx) => old.cancel({ tx }).then(() => sync.start(tx, 2))))
+        : hf.transaction((tx) => old.cancel(tx).then(() => sync.start(tx, 2))))
       ended.resolve()
       expect([next.isNew, await next.result()]).toEqual([true, 2])
     },
@@ -303,7 +303,7 @@ it('moves a job again after waiting for a transaction that has moved it', async 
   const handle = await job.start(hf, 'old', { id: 'a', delayMs: HOUR })
   const move = (input: string, beforeCommit?: () => Promise<unknown>) =>
     hf.transaction(async (tx) => {
-      await handle.cancel({ tx })
+      await handle.cancel(tx)
       const { isNew } = await job.start(tx, input, { id: 'a' })
       await beforeCommit?.()
       return isNew

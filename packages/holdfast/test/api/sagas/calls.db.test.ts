@@ -102,7 +102,7 @@ describe.each(inThisRun(storeKinds))('hf.saga on %s', (kind) => {
       return forward.result
     })
     const handle = await parent.start(hf, undefined)
-    await hf.transaction((tx) => handle.signal('go', new Date(9), { tx }))
+    await hf.transaction((tx) => handle.signal(tx, 'go', new Date(9)))
     await hf.worker([parent, double]).drain()
     expect(await handle.result()).toEqual(new Date(9))
     expect(await effects()).toEqual(['4'])

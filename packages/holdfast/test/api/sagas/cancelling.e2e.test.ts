@@ -28,7 +28,7 @@ describe.each(storeKinds)('a cancellation on %s', (kind) => {
       const ending = POINTS[point] as Ending
       const reservation = point === 'confirmation' && (await ending(s, () => void passed.add(id)))
       // The step ends with the commit, before any notification can arrive.
-      await s.step('reserve', () => web.transaction((tx) => inWeb.get(id).cancel({ tx })), {
+      await s.step('reserve', () => web.transaction((tx) => inWeb.get(id).cancel(tx)), {
         compensate: ({ result }) => void compensated.set(id, result),
       })
       if (reservation === false) await ending(s, () => void passed.add(id))
@@ -85,7 +85,7 @@ describe.each(storeKinds)('a cancellation on %s', (kind) => {
     expect(await order.cancel()).toBe(false)
     finish?.()
     await until(async () => (await admin.saga('a'))?.waitsFor === 'signal')
-    expect(await hf.transaction((tx) => order.cancel({ tx }))).toBe(false)
+    expect(await hf.transaction((tx) => order.cancel(tx))).toBe(false)
     expect(await admin.run({ action: 'sagas.cancel', filter: { ids: ['a'] } }, ANN)).toMatchObject({
       ids: [],
       skipped: [{ reason: expect.stringContaining('point of no return') }],

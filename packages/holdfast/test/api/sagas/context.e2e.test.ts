@@ -171,7 +171,7 @@ it('applies row-level security with the grants of the page on tenants', async ()
       await note(tx, 'request')
       await orders.publish(tx, 'cancelled', { id: name, n: 1 })
       await orders.publish(tx, 'cancelled', { id: name, n: 1 }, { delayMs: 60_000 })
-      await (await job.start(tx, undefined)).signal('go', 1, { tx })
+      await (await job.start(tx, undefined)).signal(tx, 'go', 1)
     }
     await inRequest(name, () => hf.once({ scope: name, idempotencyKey: 'k', input: 1 }, place))
     await worker.drain()

@@ -101,7 +101,7 @@ describe.each(storeKinds)('on %s', (kind) => {
     for (const call of [
       () => hf.transaction((tx) => menu.put(tx, 'salary', 'ann', 9_000)),
       () => hf.transaction((tx) => menu.delete(tx, 'salary', 'ann')),
-      () => hf.transaction((tx) => menu.get('salary', 'ann', { tx })),
+      () => hf.transaction((tx) => menu.get(tx, 'salary', 'ann')),
       () => menu.get('salary', 'ann'),
       () => menu.list('salary'),
       () => menu.conflicts(),
@@ -134,7 +134,7 @@ describe.each(storeKinds)('on %s', (kind) => {
     }
     await office.hf.transaction(async (tx) => {
       for (let n = 100; n < 180; n++) await office.replica.put(tx, 'order', `b${n}`, 'x'.repeat(60_000))
-      expect((await office.replica.list('order', { prefix: 'b', tx })).next).toBe('b169') // 4 MiB
+      expect((await office.replica.list(tx, 'order', { prefix: 'b' })).next).toBe('b169') // 4 MiB
     })
   })
 
@@ -264,7 +264,7 @@ describe('a pull', () => {
     const locking = office.hf.transaction(async (tx) => {
       await office.replica.put(tx, 'cart', 'locked', 3)
       isLocked = true
-      await until(async () => (await office.replica.get('cart', 'free', { tx })).value === 2)
+      await until(async () => (await office.replica.get(tx, 'cart', 'free')).value === 2)
     })
     await until(() => isLocked)
     await Promise.all([locking, office.pull(shop)])

@@ -40,7 +40,7 @@ describe.each(inThisRun(storeKinds))('a replica on %s', (kind) => {
     await using berlin = await open('berlin')
     const put = berlin.store.transaction(async (tx) => {
       await berlin.replica.put(tx, 'cart', 'k', ['pear'])
-      expect((await berlin.replica.get('cart', 'k', { tx })).value).toEqual(['pear'])
+      expect((await berlin.replica.get(tx, 'cart', 'k')).value).toEqual(['pear'])
       throw new Error('no')
     })
     await expect(put).rejects.toThrow('no')

@@ -105,7 +105,7 @@ class Life {
     // Each signal is sent once, so a saga that loses one does not end.
     const handle = await web.transaction(async (tx) => {
       const started = await program.start(tx, this.#seed, { id, ...limit })
-      for (const { kind, name } of nodes) if (kind === 'receive') await started.signal(name, 1, { tx })
+      for (const { kind, name } of nodes) if (kind === 'receive') await started.signal(tx, name, 1)
       return started
     })
     for (let round = 0; ; round++) {

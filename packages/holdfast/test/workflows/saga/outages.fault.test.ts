@@ -97,11 +97,11 @@ it.each(storeKinds)(
       await forEach(
         async (tx, saga, seed) =>
           signalsOf(makeTree(seed)).includes(hour) &&
-          saga.get(`${saga.name} ${seed}`).signal(`${hour}`, 1, { tx }),
+          saga.get(`${saga.name} ${seed}`).signal(tx, `${hour}`, 1),
       )
       for (const { drain, upShare } of copies) if (hour === HOURS || random() < upShare) await drain()
     }
-    await forEach((tx, saga, seed) => saga.get(`${saga.name} ${seed}`).signal('end', 1, { tx }))
+    await forEach((tx, saga, seed) => saga.get(`${saga.name} ${seed}`).signal(tx, 'end', 1))
     for (const { saga, drain } of copies) {
       await drain()
       for (const seed of seeds) {

@@ -1,8 +1,8 @@
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import { checkArguments } from '../../../core/validation/arguments.ts'
 import { sql } from '../../../store/sql/sql.ts'
-import type { Store } from '../../../store/store.ts'
-import { type SagaHandle, sagaHandle } from '../../../workflows/saga/handle.ts'
+import type { Store, Transaction } from '../../../store/store.ts'
+import { type SignalArguments, sagaHandle } from '../../../workflows/saga/handle.ts'
 import { currentState } from '../../../workflows/saga/journal/current-state.ts'
 import { isReply } from '../../../workflows/saga/message-step.ts'
 import type { SagaSummary } from '../model.ts'
@@ -32,10 +32,12 @@ export async function findSagas(
 
 /** Sends a signal from outside the application. Returns false if the saga has ended. */
 export async function sendSignal(
-  store: Store,
+  on: Store | Transaction,
   id: string,
-  ...[name, payload, options]: Parameters<SagaHandle<unknown>['signal']>
+  ...[name, payload, options]: SignalArguments
 ): Promise<boolean> {
   checkArguments('signalSaga', !isReply(name) || 'the name must not begin with "reply:"')
-  return sagaHandle(store, id).signal(name, payload, options)
+  return 'store' in on
+    ? sagaHandle(on.store, id).signal(on, name, payload, options)
+    : sagaHandle(on, id).signal(name, payload, options)
 }

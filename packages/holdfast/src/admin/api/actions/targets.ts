@@ -232,8 +232,7 @@ async function applyToSaga(tx: BegunTransaction, request: SagaRequest, id: strin
   if (isDecidedByJournal(request)) {
     if (request.action === 'sagas.retry' || request.action === 'sagas.skip') await reopenRun(tx, id)
     await actOnSaga(tx, id, request)
-  } else if (request.action === 'sagas.signal')
-    await sendSignal(tx.store, id, request.name, request.payload, { tx })
+  } else if (request.action === 'sagas.signal') await sendSignal(tx, id, request.name, request.payload)
   else if (!(await cancelIfPossible(tx, { id, isExact: true })))
     throw new HoldfastError('SAGA_STATE', {
       reason: 'has reached its point of no return, and cannot be cancelled',

@@ -97,7 +97,7 @@ describe.each(inThisRun(stores))('caught failures on $name', ({ open }) => {
     const handle = await order.start(store, undefined)
     await until(() => runner.stats().inMemory === 0)
     await store.transaction(async (tx) => {
-      for (const name of ['a', 'b']) await handle.signal(name, 'got it', { tx })
+      for (const name of ['a', 'b']) await handle.signal(tx, name, 'got it')
     })
     expect(await handle.result()).toBe('got it')
   })
