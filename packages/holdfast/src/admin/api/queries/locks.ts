@@ -46,7 +46,7 @@ export async function listLocks(
   limit = LOCKS_MAX,
 ): Promise<LockList<HeldLockView>> {
   const found = await (context.locks?.list({ limit: limit + 1 }) ??
-    context.read(({ store }) => readHeldLocks(store, sql`1 = 1`, limit + 1)))
+    context.read(({ store }) => readHeldLocks(store, limit + 1)))
   if (found === null) return { locks: null, note: null }
   const others = found.slice(0, limit).filter((lock) => lock.name !== name)
   const ageOf = ({ holders }: LockInfo) => Math.max(...holders.map(({ ageMs }) => ageMs ?? 0))

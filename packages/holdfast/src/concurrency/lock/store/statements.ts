@@ -27,13 +27,20 @@ export interface LockRow {
 
 const ROW = sql.raw('cast(token as text) as token, cast(entries as text) as entries')
 
+const HOUR_MS = sql.raw('3600000')
+
+/** The value of `listed_hour` for an entry that has just got `ttlMs`: the hour after the one in which it expires. */
+function hourAfter({ dialect }: Store, ttlMs: number | Sql): Sql {
+  return sql`(${dialect.nowMs} + cast(${ttlMs} as bigint)) / ${HOUR_MS} + 1`
+}
+
 /** The fast path of `enqueueStatement`. Returns a row only if the lock exists and its queue was empty. */
 export function enqueueIfEmptyStatement(store: Store, request: LockRequest): Sql {
   const { greatest, nowMs } = store.dialect
   return sql`update ${store.table('lock')}
     set token = ${greatest}(token + 1,
         case when token < ${nowMs} * 1000 then ${nowMs} * 1000 else (token / 500 + ${nowMs} - changed_ms) * 500 end),
-      entries = ${`[${newEntry(request)}]`}, changed_ms = ${nowMs}
+      entries = ${`[${newEntry(request)}]`}, changed_ms = ${nowMs}, listed_hour = ${hourAfter(store, request.ttlMs)}
     where name = ${request.name} and entries = '[]' returning cast(token as text) as token`
 }
 
@@ -55,8 +62,8 @@ export function enqueueStatement(store: Store, request: LockRequest, wait: boole
     ? sql`count(value) < ${ENTRIES_MAX}`
     : sql`count(value) < ${Math.min(limit, LOCK_LIMIT_MAX)} and count(*) filter (where value ->> 'mode' <> ${mode}) = 0`
   const joins = sql`count(*) filter (where value ->> 'holder' = ${holder}) = 0 and ${hasRoom}`
-  return sql`insert into ${store.table('lock')} as l (name, token, entries, changed_ms)
-    values (${name}, ${nowMs} * 1000, ${`[${newEntry(request)}]`}, ${nowMs})
+  return sql`insert into ${store.table('lock')} as l (name, token, entries, changed_ms, listed_hour)
+    values (${name}, ${nowMs} * 1000, ${`[${newEntry(request)}]`}, ${nowMs}, ${hourAfter(store, request.ttlMs)})
     on conflict (name) do update set ${advance(store, request, joins)} returning ${ROW}`
 }
 
@@ -97,14 +104,24 @@ export function removeStatement(store: Store, name: string, holders: readonly st
 }
 
 /**
+ * The condition of `readStatement` for all locks. The subquery lets the index serve a clock that changes within the
+ * statement.
+ */
+export function isListed({ dialect }: Store): Sql {
+  return sql`listed_hour >= (select ${dialect.nowMs} / ${HOUR_MS})`
+}
+
+/**
  * Selects the locks that have an unexpired entry, sorted by name. Each row is a `LockRow` with the additional
  * columns `name` and `elapsed_ms`.
  */
 export function readStatement(store: Store, where: Sql, limit: number): Sql {
   const { greatest, nowMs } = store.dialect
   const elapsed = sql`${greatest}(0, ${nowMs} - changed_ms)`
-  return sql`select name, ${ROW}, ${elapsed} as elapsed_ms from ${store.table('lock')} as l
-    where ${where} and entries <> '[]' and exists (select 1 from ${jsonSql(store).entries} where ${LEFT_MS} > ${elapsed})
+  // Sorted in one step, the planner would walk the primary key through every name that was ever used.
+  return sql`with l as materialized (select * from ${store.table('lock')} where ${where} and entries <> '[]')
+    select name, ${ROW}, ${elapsed} as elapsed_ms from l
+    where exists (select 1 from ${jsonSql(store).entries} where ${LEFT_MS} > ${elapsed})
     order by name limit ${limit}`
 }
 
@@ -120,7 +137,7 @@ function advance(store: Store, request: LockRequest | Record<'holder' | 'ttlMs',
     'ageMs', cast(value ->> 'ageMs' as bigint) + elapsed,
     'behind', cast(value ->> 'behind' as bigint) + (next_token - l.token)`)
   const joined = 'name' in request ? json.append(sql`kept`, newEntry(request)) : sql`kept`
-  return sql`(token, entries, changed_ms) = (
+  return sql`listed_hour = ${greatest}(l.listed_hour, ${hourAfter(store, request.ttlMs)}), (token, entries, changed_ms) = (
     select next_token, case when joins then ${joined} else kept end, now
     from (
       select now, next_token, ${json.collect(entry)} as kept, ${joins} as joins

@@ -19,6 +19,7 @@ import { renewWithOthers, sharesRenewals } from './shared-renewals.ts'
 import {
   enqueueIfEmptyStatement,
   enqueueStatement,
+  isListed,
   type LockRow,
   readStatement,
   removeOnlyStatement,
@@ -154,11 +155,11 @@ class StoreEngine implements LockEngine {
   }
 
   async list({ limit }: { readonly limit: number }): Promise<LockInfo[]> {
-    return readHeldLocks(this.#store, sql`1 = 1`, limit)
+    return readHeldLocks(this.#store, limit)
   }
 
   async show(name: string): Promise<LockInfo | undefined> {
-    const [info] = await readHeldLocks(this.#store, sql`name = ${name}`, 1)
+    const [info] = await readHeldLocks(this.#store, 1, sql`name = ${name}`)
     return info
   }
 
@@ -209,7 +210,11 @@ class StoreEngine implements LockEngine {
 }
 
 /** Returns the held locks among the rows that match `where`, sorted by name. */
-export async function readHeldLocks(store: Store, where: Sql, limit: number): Promise<LockInfo[]> {
+export async function readHeldLocks(
+  store: Store,
+  limit: number,
+  where: Sql = isListed(store),
+): Promise<LockInfo[]> {
   const rows = await store.read<LockRow & { name: string; elapsed_ms: string | number }>(
     readStatement(store, where, limit),
   )
