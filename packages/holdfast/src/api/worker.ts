@@ -153,7 +153,7 @@ function checkDefinitions(owner: Internals, definitions: readonly WorkDefinition
       work.owner === owner || `${names[i]} belongs to another holdfast()`,
       names.indexOf(names[i] as string) === i || `${names[i]} is listed twice`,
       all.every(({ saga }) => saga === work.saga || saga?.name !== work.saga?.name) ||
-        `the saga name "${work.saga?.name}" is listed twice`,
+        `the ${work.saga?.kind} name "${work.saga?.name}" is listed twice`,
     ]),
   )
   return all
@@ -162,5 +162,5 @@ function checkDefinitions(owner: Internals, definitions: readonly WorkDefinition
 function nameOf({ unsubscribed, consumer = unsubscribed, saga, schedule, part }: DefinedWork): string {
   if (schedule !== undefined) return `schedule "${schedule.name}"`
   if (consumer !== undefined) return `consumer "${consumer.name}" of "${consumer.topic}"`
-  return saga === undefined ? `"${part?.name}"` : `saga "${saga.name}"`
+  return saga === undefined ? `"${part?.name}"` : `${saga.kind} "${saga.name}"`
 }

@@ -631,18 +631,26 @@ const causalityErrors = {
   },
 } as const satisfies Record<string, ErrorKind>
 
+interface OfSaga {
+  /** The id of the saga or job. */
+  readonly sagaId: string
+  readonly isJob?: boolean | undefined
+}
+
+const nounOf = ({ isJob }: OfSaga): string => (isJob ? 'job' : 'saga')
+
 const sagaErrors = {
   SAGA_FAILED: {
     outcome: 'not-applied',
-    message: (d: { readonly sagaId: string; readonly error: ErrorRecord; readonly isJob?: boolean }) =>
-      `${d.isJob ? 'job' : 'saga'} "${d.sagaId}" failed: ${d.error.headline}`,
+    message: (d: OfSaga & { readonly error: ErrorRecord }) =>
+      `${nounOf(d)} "${d.sagaId}" failed: ${d.error.headline}`,
     cause: 'The saga function threw `error` or timed out, and its completed steps were compensated.',
     remedy: 'Fix the cause, then run `holdfast sagas retry`.',
   },
   SAGA_CANCELLED: {
     outcome: 'not-applied',
-    message: (d: { readonly sagaId: string; readonly reason: string }) =>
-      d.reason.startsWith('saga "') ? d.reason : `saga "${d.sagaId}": ${d.reason}`,
+    message: (d: OfSaga & { readonly reason: string }) =>
+      d.reason.startsWith(`${nounOf(d)} "`) ? d.reason : `${nounOf(d)} "${d.sagaId}": ${d.reason}`,
     cause: 'Somebody has cancelled the saga. If an operator has abandoned it, the outcome is `unknown`.',
     remedy: 'No action is needed. The completed steps are compensated, unless the saga was abandoned.',
   },
@@ -657,22 +665,22 @@ const sagaErrors = {
   },
   SAGA_STUCK: {
     outcome: 'unknown',
-    message: (d: { readonly sagaId: string; readonly reason: string }) =>
-      `saga "${d.sagaId}" is stuck: ${d.reason}; see "holdfast sagas show"`,
+    message: (d: OfSaga & { readonly reason: string }) =>
+      `${nounOf(d)} "${d.sagaId}" is stuck: ${d.reason}; see "holdfast sagas show"`,
     cause: 'The saga can neither complete nor compensate without an operator.',
     remedy: 'Fix the cause, then run `holdfast sagas retry`.',
   },
   SAGA_NOT_FOUND: {
     outcome: 'not-applied',
-    message: (d: { readonly sagaId: string }) => `there is no saga "${d.sagaId}"`,
+    message: (d: OfSaga) => `there is no ${nounOf(d)} "${d.sagaId}"`,
     cause:
       'The saga was never started or has been deleted, or the transaction that starts it has not committed.',
     remedy: 'Check the id and the store.',
   },
   SAGA_ID_TAKEN: {
     outcome: 'not-applied',
-    message: (d: { readonly sagaId: string; readonly reason: string }) =>
-      `saga id "${d.sagaId}" is taken: ${d.reason}`,
+    message: (d: OfSaga & { readonly reason: string }) =>
+      `${nounOf(d)} id "${d.sagaId}" is taken: ${d.reason}`,
     cause: 'A saga with this id already exists, but has a different name or input.',
     remedy: 'Use another id.',
   },

@@ -1,6 +1,6 @@
 import * as v from 'valibot'
 import { parseError } from '../../core/error-record.ts'
-import { HoldfastError } from '../../core/errors/errors.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { throwIfAborted } from '../../core/time/abort.ts'
 import { checkArguments, isName } from '../../core/validation/arguments.ts'
 import { decodeResult } from '../../core/validation/codec.ts'
@@ -122,6 +122,9 @@ export function sagaHandle<Output>(
     readonly signals?: SignalSchemas | undefined
   },
 ): SagaHandle<Output> {
+  const kind = of?.isJob ? 'job' : 'saga'
+  const missing = { sagaId: id, ...(of?.isJob && { isJob: true }) }
+
   /** Runs a change in the `given` transaction, or in a new one if that is `hf`. Wakes local runners after the commit. */
   function change(
     subject: string,
@@ -134,7 +137,7 @@ export function sagaHandle<Output>(
         !changed &&
         (await tx.query(sql`select 1 from ${store.table('saga')} where ${isSaga(id, of?.name)}`)).length === 0
       )
-        throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
+        throw new HoldfastError('SAGA_NOT_FOUND', missing)
       return changed
     }
     async function inNewTransaction(hf: HasStore): Promise<boolean> {
@@ -148,11 +151,15 @@ export function sagaHandle<Output>(
   return {
     id,
     async result(options = {}) {
-      const { signal } = resolveOptions('saga.result', ResultOptions, options)
+      const { signal } = resolveOptions(`${kind}.result`, ResultOptions, options)
       throwIfAborted(signal)
       return outputOrThrow<Output>(
         id,
-        await awaitResult(store, id, signal, of?.isStarted ? undefined : of?.name),
+        await awaitResult(store, id, signal, of?.isStarted ? undefined : of?.name).catch((error: unknown) => {
+          throw isHoldfastError(error, 'SAGA_NOT_FOUND')
+            ? new HoldfastError('SAGA_NOT_FOUND', missing)
+            : error
+        }),
         of?.isJob,
       )
     },
@@ -160,22 +167,22 @@ export function sagaHandle<Output>(
       const [row] = await store.read<{ state: SagaState }>(
         sql`select ${currentState(store)} as state from ${store.table('saga')} as s where ${isSaga(id, of?.name)}`,
       )
-      if (row === undefined) throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
+      if (row === undefined) throw new HoldfastError('SAGA_NOT_FOUND', missing)
       return row.state
     },
     cancel(...given) {
       const [on, unexpected] = splitTx(store, given)
-      return change('saga.cancel', on, () => {
-        checkArguments('saga.cancel', unexpected === undefined || 'the only argument is tx')
+      return change(`${kind}.cancel`, on, () => {
+        checkArguments(`${kind}.cancel`, unexpected === undefined || 'the only argument is tx')
         return (tx) => cancelIfPossible(tx, { id, name: of?.name, isExact: isHoldfast(on) })
       })
     },
     signal(...given: unknown[]) {
       const [on, name, payload, options] = splitTx<SignalArguments>(store, given)
-      return change('saga.signal', on, () => {
-        const { id: signalId } = resolveOptions('saga.signal', SignalOptions, options)
+      return change(`${kind}.signal`, on, () => {
+        const { id: signalId } = resolveOptions(`${kind}.signal`, SignalOptions, options)
         checkArguments(
-          'saga.signal',
+          `${kind}.signal`,
           isName('the name', name, 600),
           typeof name !== 'string' || !name.startsWith('/') || 'the name must not begin with "/"',
         )
@@ -197,20 +204,22 @@ export function sagaHandle<Output>(
 }
 
 function outputOrThrow<Output>(id: string, { state, output, reason }: SagaEnd, isJob = false): Output {
-  if (reason === ERASED_REASON) throw new HoldfastError('DATA_ERASED', { subject: `saga "${id}"` })
+  const subject = { sagaId: id, ...(isJob && { isJob }) }
+  if (reason === ERASED_REASON)
+    throw new HoldfastError('DATA_ERASED', { subject: `${isJob ? 'job' : 'saga'} "${id}"` })
   if (state === 'completed') return decodeResult(output) as Output
   const error = parseError(reason ?? '')
   if (state === 'cancelled') {
     // Nothing compensates a job that has begun.
     const outcome =
       error.name === ABANDONED || (isJob && error.name !== NEVER_BEGUN) ? 'unknown' : 'not-applied'
-    throw new HoldfastError('SAGA_CANCELLED', { sagaId: id, reason: error.message }, { outcome })
+    throw new HoldfastError('SAGA_CANCELLED', { ...subject, reason: error.message }, { outcome })
   }
   if (state === 'stuck')
     throw new HoldfastError('SAGA_STUCK', {
-      sagaId: id,
+      ...subject,
       reason: error.during === undefined ? error.message : error.headline,
     })
-  if (isJob) throw new HoldfastError('SAGA_FAILED', { sagaId: id, error, isJob }, { outcome: 'unknown' })
-  throw new HoldfastError('SAGA_FAILED', { sagaId: id, error })
+  if (isJob) throw new HoldfastError('SAGA_FAILED', { ...subject, error }, { outcome: 'unknown' })
+  throw new HoldfastError('SAGA_FAILED', { ...subject, error })
 }

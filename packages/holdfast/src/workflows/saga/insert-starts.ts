@@ -96,7 +96,7 @@ function* readExisting(tx: Transaction, sagas: readonly NewSaga[]): Steps<Existi
 }
 
 function differenceOf(saga: NewSaga, found: Existing): string | undefined {
-  if (found.name !== saga.name) return `the existing saga has the name "${found.name}", not "${saga.name}"`
+  if (found.name !== saga.name) return `it was started under the name "${found.name}", not "${saga.name}"`
   return found.input_hash === saga.inputHash ? undefined : 'it was started with another input'
 }
 
@@ -111,7 +111,11 @@ function* refuse(
   const inserted = sagas.filter((saga) => outcomes.get(saga)?.isNew)
   yield* remove(tx, inserted, sql`1 = 1`)
   const place = sagas.length > 1 ? ` (at index ${sagas.indexOf(refused)})` : ''
-  throw new HoldfastError('SAGA_ID_TAKEN', { sagaId: refused.id, reason: reason + place })
+  throw new HoldfastError('SAGA_ID_TAKEN', {
+    sagaId: refused.id,
+    reason: reason + place,
+    ...(refused.kind === 'job' && { isJob: true }),
+  })
 }
 
 /** Deletes sagas that have no journal, with their signals. */

@@ -293,9 +293,7 @@ function decideAbandonment(saga: JournalTree): Decision {
  */
 async function abandon(tx: Transaction, saga: JournalTree): Promise<void> {
   const { table, dialect } = tx.store
-  const reason = JSON.stringify(
-    byOperator(ABANDONED, 'an operator abandoned the saga without compensating it'),
-  )
+  const reason = JSON.stringify(byOperator(ABANDONED, 'an operator abandoned it without compensating'))
   await tx.execute(
     sql`update ${table('saga')} set phase = 'cancelled', reason = ${reason}, cause = null, ended_at_ms = ${dialect.nowMs}, epoch = epoch + 1,
       ${NOT_PARKED} where id = ${saga.id}`,

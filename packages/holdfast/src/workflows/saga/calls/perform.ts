@@ -174,7 +174,7 @@ async function recordBegin(
     run.cancellation.request('cancellation')
     // If the code has ended without awaiting the pivot, the run takes no more requests.
     run.cancellation.abortCalls(
-      new HoldfastError('SAGA_CANCELLED', { sagaId: run.id, reason: 'it was cancelled' }),
+      new HoldfastError('SAGA_CANCELLED', { ...run.subject, reason: 'it was cancelled' }),
     )
   }
   if (!branch.signal.aborted) return row

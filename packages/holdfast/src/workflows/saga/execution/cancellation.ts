@@ -8,8 +8,10 @@
  * A request may be on its way while the run decides, so the store has the last word: see `SagaRun.decide`.
  * The compensation itself is in compensate.ts.
  */
+
 import { setMaxListeners } from 'node:events'
 import { parseError, recordError, restoreError } from '../../../core/error-record.ts'
+import type { ErrorDetails } from '../../../core/errors/errors.ts'
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import { TIMER_MAX_MS } from '../../../core/validation/option-schemas.ts'
 import { type Reason, STAGE } from '../journal/rows.ts'
@@ -23,8 +25,11 @@ export interface CompensationCause {
 /** `cancelled` means that somebody asked for it. A time-out is a failure. */
 type Request = 'cancellation' | 'time-out'
 
+/** Names the saga or job in an error. */
+export type Subject = Omit<ErrorDetails<'SAGA_CANCELLED'>, 'reason'>
+
 export class Cancellation {
-  readonly #sagaId: string
+  readonly #subject: Subject
   readonly #calls: RecordedCalls
   readonly #controller = new AbortController()
   #pivot: 'ahead' | 'begun' | 'passed' = 'ahead'
@@ -34,8 +39,8 @@ export class Cancellation {
   #isDisabled = false
   #deadlineTimer: NodeJS.Timeout | undefined
 
-  constructor(sagaId: string, calls: RecordedCalls) {
-    this.#sagaId = sagaId
+  constructor(subject: Subject, calls: RecordedCalls) {
+    this.#subject = subject
     this.#calls = calls
     setMaxListeners(0, this.signal) // each open call listens
     for (const { kind, stage, outcome } of calls) {
@@ -82,7 +87,7 @@ export class Cancellation {
   }
 
   #cancelledError(reason: string): Error {
-    return new HoldfastError('SAGA_CANCELLED', { sagaId: this.#sagaId, reason })
+    return new HoldfastError('SAGA_CANCELLED', { ...this.#subject, reason })
   }
 
   /** If a call was being retried, its last error is the cause. */

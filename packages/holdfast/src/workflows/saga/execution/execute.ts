@@ -39,7 +39,7 @@ export async function executeSaga(
 function prepare(run: SagaRun): boolean {
   const { crashes, deadlineAtMs, hasBegun } = run.row
   if (crashes >= CRASHES_MAX) {
-    const died = `its runner died, or lost its lease, ${crashes} times in a row while the saga ran`
+    const died = `its runner died, or lost its lease, ${crashes} times in a row while the ${run.env.definition.kind} ran`
     run.stuck(new Error(died), undefined)
     return false
   }
@@ -104,7 +104,10 @@ async function finish(run: SagaRun, ended: Settled): Promise<void> {
   if (run.timeline.isFrozen && !run.env.dry) return run.leave()
   if (run.hasOtherCalls && !run.cancellation.pivotPassed) {
     run.cancellation.abortCalls(
-      new HoldfastError('SAGA_CANCELLED', { sagaId: run.id, reason: 'the saga function has ended' }),
+      new HoldfastError('SAGA_CANCELLED', {
+        ...run.subject,
+        reason: `the ${run.env.definition.kind} function has ended`,
+      }),
     )
     await nextTurn() // the aborted calls become active again
   }
@@ -113,7 +116,7 @@ async function finish(run: SagaRun, ended: Settled): Promise<void> {
   if (!run.checkReplayed('') || run.env.dry) return
   const cause = run.cancellation.cause
   if (cause !== undefined) return compensateAndEnd(run, cause)
-  const output = ended.kind === 'returned' ? encodeOutput(run.id, ended.output) : ended
+  const output = ended.kind === 'returned' ? encodeOutput(run, ended.output) : ended
   if ('error' in output) {
     if (run.cancellation.pivotPassed) return run.stuck(output.error, undefined)
     return compensateAndEnd(run, { kind: 'failed', error: reasonOf(run, output.error) })
@@ -137,11 +140,11 @@ function reasonOf({ thrownBy }: SagaRun, thrown: unknown): Reason {
 }
 
 function encodeOutput(
-  id: string,
+  { id, env }: SagaRun,
   output: unknown,
 ): { readonly text: string | null } | { readonly error: unknown } {
   try {
-    return { text: encodeSagaResult(`output of saga "${id}"`, output) }
+    return { text: encodeSagaResult(`output of ${env.definition.kind} "${id}"`, output) }
   } catch (error) {
     return { error }
   }

@@ -101,7 +101,8 @@ export function logFailed(
 ): void {
   const fields = { ...logFields, reason: record.headline }
   // The parent receives the failure of a child, and may handle it.
-  if (isRefusal(record) || row.parentId !== null) log.debug('saga was compensated', fields)
+  if (isRefusal(record) || row.parentId !== null)
+    log.debug(definition.kind === 'job' ? 'job has failed' : 'saga was compensated', fields)
   else
     log.error(`${definition.kind} failed and gave up; "holdfast status" shows how to retry it`, {
       ...fields,
@@ -123,7 +124,7 @@ export function awaitMatchingCode(
   const nowMs = env.nowMs()
   const ageMs = nowMs - (row.mismatchedAtMs ?? nowMs)
   if (row.mismatchedAtMs === null)
-    env.log.warn('saga waits for a worker whose code matches its journal', {
+    env.log.warn(`${env.definition.kind} waits for a worker whose code matches its journal`, {
       saga: row.id,
       name: row.name,
       error,

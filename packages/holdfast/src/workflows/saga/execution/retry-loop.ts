@@ -274,7 +274,7 @@ async function isSuperseded(run: SagaRun, error: unknown): Promise<boolean> {
   if (!isHoldfastError(error, 'STALE_EPOCH') || error.details.current === undefined) return false
   // Ignore errors about other leases. The step's own code might use a lease too.
   if (error.details.presented !== run.env.guard.epoch) return false
-  await retryStatement(run, 'raise the epoch of a saga', () =>
+  await retryStatement(run, `raise the epoch of a ${run.env.definition.kind}`, () =>
     run.env.raiseEpoch(error.details.current as bigint),
   )
   run.lose(error)

@@ -14,7 +14,7 @@ import { checkRequest } from '../start-requests.ts'
 export async function runRefusedStart(run: SagaRun, saga: AnySaga, refused: RefusedStart): Promise<never> {
   if (refused.takenId !== undefined) {
     const reason = 'it was started with another name or input'
-    throw new HoldfastError('SAGA_ID_TAKEN', { sagaId: refused.takenId, reason })
+    throw new HoldfastError('SAGA_ID_TAKEN', { ...run.subject, sagaId: refused.takenId, reason })
   }
   const { store } = run.env
   const { input, inputHash, key } = await checkRequest(store, saga, refused)
