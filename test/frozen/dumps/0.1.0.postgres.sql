@@ -525,7 +525,8 @@ CREATE TABLE holdfast.holdfast_lock (
     name text NOT NULL,
     token bigint NOT NULL,
     entries jsonb NOT NULL,
-    changed_ms bigint NOT NULL
+    changed_ms bigint NOT NULL,
+    listed_hour bigint DEFAULT 0 NOT NULL
 )
 WITH (fillfactor='50');
 CREATE TABLE holdfast.holdfast_outbox (
@@ -883,212 +884,212 @@ INSERT INTO holdfast.holdfast_consumer VALUES
 	('tickets', 'kitchen', 'kitchen', 0, NULL, NULL),
 	('replies', 'sagas', 'sagas', 0, NULL, NULL);
 INSERT INTO holdfast.holdfast_dead_letter VALUES
-	('6c447436-3010-4aa3-8c85-99d7a9ce2912', 'inbox/billing', 7, 1, 0, NULL, 0, 1798569657770, 1798569657091, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+	('3d952549-b998-40f1-b714-d6ed8043dddd', 'inbox/billing', 7, 1, 0, NULL, 0, 1798570892710, 1798570887791, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 INSERT INTO holdfast.holdfast_fence VALUES
-	('import', 1798569658347000, 'host:22328:8:730f33d6-26a3/1');
+	('import', 1798570894941000, 'host:13652:8:b6f8771b-6496/1');
 INSERT INTO holdfast.holdfast_heartbeat VALUES
-	('cb028419-4700-4fc2-8f74-2d914c05fa2b', 1, 1798569666461, 10000),
-	('270f9ccb-78f2-466e-ace1-3a00a72a88a1', 3, 1798569667397, 10000),
-	('753eb56b-80c0-4fb0-af7a-a021407f431c', 3, 1798569668460, 10000);
+	('97b0739b-d13b-47b9-aab3-fd8dd94bb8c1', 1, 1798570895650, 10000),
+	('462ccf47-cb56-4a49-85dc-3e4ff804c1e4', 6, 1798570903701, 10000),
+	('94710b89-1ac5-41ba-8285-e10c7acbbe2c', 4, 1798570905421, 10000);
 INSERT INTO holdfast.holdfast_history VALUES
-	(1120, 29976160, 0, 0, 0);
+	(1141, 29976181, 0, 0, 0);
 INSERT INTO holdfast.holdfast_id_counter VALUES
 	('ids', 1, 4096);
 INSERT INTO holdfast.holdfast_idempotency_record VALUES
-	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798569657070, 315360000000),
-	('inbox/billing', 'handled', 'orders', 1, NULL, 1798569657727, 315360000000),
-	('inbox/billing', 'dead', 'orders', 1, NULL, 1798569657753, 315360000000),
-	('inbox/kitchen', 'asking~1qgyevd7i/cook:do', 'tickets', 1, NULL, 1798569657824, 604800000),
-	('participant/messages', 'asking~1qgyevd7i', '', 0, NULL, 1798569657830, 315360000000),
-	('participant/messages', 'asking~1qgyevd7i', 'cook/do', 0, NULL, 1798569657830, 315360000000),
-	('inbox/kitchen', 'cancelled~2adnj3dc52/cook:do', 'tickets', 1, NULL, 1798569657882, 604800000),
-	('participant/messages', 'cancelled~2adnj3dc52', '', 0, NULL, 1798569657888, 315360000000),
-	('participant/messages', 'cancelled~2adnj3dc52', 'cook/do', 0, NULL, 1798569657888, 315360000000);
+	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798570887682, 315360000000),
+	('inbox/billing', 'handled', 'orders', 1, NULL, 1798570892378, 315360000000),
+	('inbox/kitchen', 'asking~j60mtu8r3/cook:do', 'tickets', 1, NULL, 1798570892399, 604800000),
+	('participant/messages', 'asking~j60mtu8r3', '', 0, NULL, 1798570892484, 315360000000),
+	('participant/messages', 'asking~j60mtu8r3', 'cook/do', 0, NULL, 1798570892484, 315360000000),
+	('inbox/kitchen', 'cancelled~3bw77bwm2/cook:do', 'tickets', 1, NULL, 1798570892649, 604800000),
+	('inbox/billing', 'dead', 'orders', 1, NULL, 1798570892662, 315360000000),
+	('participant/messages', 'cancelled~3bw77bwm2', '', 0, NULL, 1798570892710, 315360000000),
+	('participant/messages', 'cancelled~3bw77bwm2', 'cook/do', 0, NULL, 1798570892710, 315360000000);
 INSERT INTO holdfast.holdfast_inbox_parked VALUES
-	('inbox/billing', 'orders', 1, 'key parked', 1798569657471001, 2, 1798569657334, 1798641433550, '1798569657094', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
-	('inbox/billing', 'orders', 1, 'key parked', 1798569657471002, 1, 1798569657334, 1798569657818, '1798569657095', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
+	('inbox/billing', 'orders', 1, 'key parked', 1798570890202001, 2, 1798570888611, 1798653079725, '1798570887801', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
+	('inbox/billing', 'orders', 1, 'key parked', 1798570890202002, 1, 1798570888611, 1798570892798, '1798570887822', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
 INSERT INTO holdfast.holdfast_inbox_session VALUES
-	('inbox/billing/orders', 7, 'host:22328:11:730f33d6-26a3'),
-	('inbox/billing/orders', 0, 'host:22328:11:730f33d6-26a3'),
-	('inbox/billing/orders', 4, 'host:22328:11:730f33d6-26a3'),
-	('inbox/billing/orders', 5, 'host:22328:11:730f33d6-26a3'),
-	('inbox/billing/orders', 2, 'host:22328:11:730f33d6-26a3'),
-	('inbox/billing/orders', 3, 'host:22328:11:730f33d6-26a3'),
-	('inbox/billing/orders', 1, 'host:22328:11:730f33d6-26a3'),
-	('inbox/billing/orders', 6, 'host:22328:11:730f33d6-26a3'),
-	('inbox/kitchen/tickets', 5, 'host:22328:12:730f33d6-26a3'),
-	('inbox/kitchen/tickets', 6, 'host:22328:12:730f33d6-26a3'),
-	('inbox/kitchen/tickets', 4, 'host:22328:12:730f33d6-26a3'),
-	('inbox/kitchen/tickets', 2, 'host:22328:12:730f33d6-26a3'),
-	('inbox/kitchen/tickets', 0, 'host:22328:12:730f33d6-26a3'),
-	('inbox/kitchen/tickets', 1, 'host:22328:12:730f33d6-26a3'),
-	('inbox/kitchen/tickets', 3, 'host:22328:12:730f33d6-26a3'),
-	('inbox/kitchen/tickets', 7, 'host:22328:12:730f33d6-26a3'),
-	('inbox/sagas/replies', 2, 'host:22328:13:730f33d6-26a3'),
-	('inbox/sagas/replies', 3, 'host:22328:13:730f33d6-26a3'),
-	('inbox/sagas/replies', 1, 'host:22328:13:730f33d6-26a3'),
-	('inbox/sagas/replies', 0, 'host:22328:13:730f33d6-26a3'),
-	('inbox/sagas/replies', 4, 'host:22328:13:730f33d6-26a3'),
-	('inbox/sagas/replies', 5, 'host:22328:13:730f33d6-26a3'),
-	('inbox/sagas/replies', 7, 'host:22328:13:730f33d6-26a3'),
-	('inbox/sagas/replies', 6, 'host:22328:13:730f33d6-26a3');
+	('inbox/sagas/replies', 0, 'host:13652:13:b6f8771b-6496'),
+	('inbox/billing/orders', 0, 'host:13652:11:b6f8771b-6496'),
+	('inbox/sagas/replies', 3, 'host:13652:13:b6f8771b-6496'),
+	('inbox/sagas/replies', 7, 'host:13652:13:b6f8771b-6496'),
+	('inbox/sagas/replies', 6, 'host:13652:13:b6f8771b-6496'),
+	('inbox/sagas/replies', 4, 'host:13652:13:b6f8771b-6496'),
+	('inbox/sagas/replies', 5, 'host:13652:13:b6f8771b-6496'),
+	('inbox/sagas/replies', 1, 'host:13652:13:b6f8771b-6496'),
+	('inbox/sagas/replies', 2, 'host:13652:13:b6f8771b-6496'),
+	('inbox/billing/orders', 1, 'host:13652:11:b6f8771b-6496'),
+	('inbox/billing/orders', 2, 'host:13652:11:b6f8771b-6496'),
+	('inbox/billing/orders', 3, 'host:13652:11:b6f8771b-6496'),
+	('inbox/billing/orders', 4, 'host:13652:11:b6f8771b-6496'),
+	('inbox/billing/orders', 5, 'host:13652:11:b6f8771b-6496'),
+	('inbox/billing/orders', 6, 'host:13652:11:b6f8771b-6496'),
+	('inbox/billing/orders', 7, 'host:13652:11:b6f8771b-6496'),
+	('inbox/kitchen/tickets', 0, 'host:13652:12:b6f8771b-6496'),
+	('inbox/kitchen/tickets', 1, 'host:13652:12:b6f8771b-6496'),
+	('inbox/kitchen/tickets', 3, 'host:13652:12:b6f8771b-6496'),
+	('inbox/kitchen/tickets', 2, 'host:13652:12:b6f8771b-6496'),
+	('inbox/kitchen/tickets', 4, 'host:13652:12:b6f8771b-6496'),
+	('inbox/kitchen/tickets', 5, 'host:13652:12:b6f8771b-6496'),
+	('inbox/kitchen/tickets', 6, 'host:13652:12:b6f8771b-6496'),
+	('inbox/kitchen/tickets', 7, 'host:13652:12:b6f8771b-6496');
 INSERT INTO holdfast.holdfast_lease VALUES
-	('drained', 'inbox/mail/orders', 'drain', 1, 1798569657010, 600000, NULL),
-	('drained', 'outbox/default', 'drain', 1, 1798569657010, 600000, NULL),
-	('inbox/mail/orders', '6', 'host:22328:2:730f33d6-26a3', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '7', 'host:22328:2:730f33d6-26a3', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '0', 'host:22328:2:730f33d6-26a3', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '1', 'host:22328:2:730f33d6-26a3', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '2', 'host:22328:2:730f33d6-26a3', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '3', 'host:22328:2:730f33d6-26a3', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '4', 'host:22328:2:730f33d6-26a3', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '5', 'host:22328:2:730f33d6-26a3', 1, 0, 10000, NULL),
-	('outbox/default', 'mover', 'host:22328:10:730f33d6-26a3', 1, 1798569668471, 10000, NULL),
-	('outbox/default/members', 'host:22328:10:730f33d6-26a3', 'host:22328:10:730f33d6-26a3', 1, 1798569668437, 10000, NULL),
-	('inbox/kitchen/tickets/members', 'host:22328:12:730f33d6-26a3', 'host:22328:12:730f33d6-26a3', 1, 1798569668457, 10000, NULL),
-	('inbox/billing/orders', '0', 'host:22328:11:730f33d6-26a3', 2, 1798569668461, 10000, NULL),
-	('inbox/billing/orders', '1', 'host:22328:11:730f33d6-26a3', 2, 1798569668461, 10000, NULL),
-	('inbox/billing/orders', '2', 'host:22328:11:730f33d6-26a3', 2, 1798569668461, 10000, NULL),
-	('inbox/billing/orders', '3', 'host:22328:11:730f33d6-26a3', 2, 1798569668461, 10000, NULL),
-	('inbox/billing/orders', '4', 'host:22328:11:730f33d6-26a3', 2, 1798569668461, 10000, NULL),
-	('inbox/billing/orders', '5', 'host:22328:11:730f33d6-26a3', 2, 1798569668461, 10000, NULL),
-	('inbox/billing/orders', '6', 'host:22328:11:730f33d6-26a3', 2, 1798569668461, 10000, NULL),
-	('inbox/billing/orders', '7', 'host:22328:11:730f33d6-26a3', 2, 1798569668461, 10000, NULL),
-	('inbox/sagas/replies', '0', 'host:22328:13:730f33d6-26a3', 2, 1798569668571, 10000, NULL),
-	('inbox/sagas/replies', '1', 'host:22328:13:730f33d6-26a3', 2, 1798569668571, 10000, NULL),
-	('inbox/sagas/replies', '2', 'host:22328:13:730f33d6-26a3', 2, 1798569668571, 10000, NULL),
-	('inbox/sagas/replies', '3', 'host:22328:13:730f33d6-26a3', 2, 1798569668571, 10000, NULL),
-	('inbox/sagas/replies', '4', 'host:22328:13:730f33d6-26a3', 2, 1798569668571, 10000, NULL),
-	('inbox/sagas/replies', '5', 'host:22328:13:730f33d6-26a3', 2, 1798569668571, 10000, NULL),
-	('inbox/sagas/replies', '6', 'host:22328:13:730f33d6-26a3', 2, 1798569668571, 10000, NULL),
-	('inbox/sagas/replies', '7', 'host:22328:13:730f33d6-26a3', 2, 1798569668571, 10000, NULL),
-	('drained', 'inbox/billing/orders', 'drain', 1, 1798569658112, 600000, NULL),
-	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798569658112, 600000, NULL),
-	('drained', 'inbox/sagas/replies', 'drain', 1, 1798569658112, 600000, NULL),
-	('drained', 'saga/checkout', 'drain', 1, 1798569658112, 600000, NULL),
-	('drained', 'saga/child', 'drain', 1, 1798569658112, 600000, NULL),
-	('drained', 'saga/index', 'drain', 1, 1798569658112, 600000, NULL),
-	('drained', 'saga/report', 'drain', 1, 1798569658112, 600000, NULL),
-	('drained', 'schedule/report', 'drain', 1, 1798569658112, 600000, NULL),
-	('inbox/billing/orders/members', 'host:22328:11:730f33d6-26a3', 'host:22328:11:730f33d6-26a3', 1, 1798569668437, 10000, NULL),
-	('saga-runners/members', 'host:22328:9:730f33d6-26a3', 'host:22328:9:730f33d6-26a3', 1, 1798569668440, 10000, NULL),
-	('inbox/sagas/replies/members', 'host:22328:13:730f33d6-26a3', 'host:22328:13:730f33d6-26a3', 1, 1798569668500, 10000, NULL),
-	('inbox/kitchen/tickets', '0', 'host:22328:12:730f33d6-26a3', 2, 1798569668517, 10000, NULL),
-	('inbox/kitchen/tickets', '1', 'host:22328:12:730f33d6-26a3', 2, 1798569668517, 10000, NULL),
-	('inbox/kitchen/tickets', '2', 'host:22328:12:730f33d6-26a3', 2, 1798569668517, 10000, NULL),
-	('inbox/kitchen/tickets', '3', 'host:22328:12:730f33d6-26a3', 2, 1798569668517, 10000, NULL),
-	('inbox/kitchen/tickets', '4', 'host:22328:12:730f33d6-26a3', 2, 1798569668517, 10000, NULL),
-	('inbox/kitchen/tickets', '5', 'host:22328:12:730f33d6-26a3', 2, 1798569668517, 10000, NULL),
-	('inbox/kitchen/tickets', '6', 'host:22328:12:730f33d6-26a3', 2, 1798569668517, 10000, NULL),
-	('inbox/kitchen/tickets', '7', 'host:22328:12:730f33d6-26a3', 2, 1798569668517, 10000, NULL);
+	('drained', 'inbox/mail/orders', 'drain', 1, 1798570887177, 600000, NULL),
+	('drained', 'outbox/default', 'drain', 1, 1798570887177, 600000, NULL),
+	('inbox/mail/orders', '0', 'host:13652:2:b6f8771b-6496', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '1', 'host:13652:2:b6f8771b-6496', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '2', 'host:13652:2:b6f8771b-6496', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '3', 'host:13652:2:b6f8771b-6496', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '5', 'host:13652:2:b6f8771b-6496', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '4', 'host:13652:2:b6f8771b-6496', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '6', 'host:13652:2:b6f8771b-6496', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '7', 'host:13652:2:b6f8771b-6496', 1, 0, 10000, NULL),
+	('inbox/kitchen/tickets', '0', 'host:13652:12:b6f8771b-6496', 2, 1798570905693, 10000, NULL),
+	('outbox/default', 'mover', 'host:13652:10:b6f8771b-6496', 1, 1798570905468, 10000, NULL),
+	('inbox/billing/orders', '0', 'host:13652:11:b6f8771b-6496', 2, 1798570905648, 10000, NULL),
+	('inbox/billing/orders', '1', 'host:13652:11:b6f8771b-6496', 2, 1798570905648, 10000, NULL),
+	('inbox/billing/orders', '2', 'host:13652:11:b6f8771b-6496', 2, 1798570905648, 10000, NULL),
+	('inbox/billing/orders', '3', 'host:13652:11:b6f8771b-6496', 2, 1798570905648, 10000, NULL),
+	('inbox/billing/orders', '4', 'host:13652:11:b6f8771b-6496', 2, 1798570905648, 10000, NULL),
+	('inbox/billing/orders', '5', 'host:13652:11:b6f8771b-6496', 2, 1798570905648, 10000, NULL),
+	('inbox/billing/orders', '6', 'host:13652:11:b6f8771b-6496', 2, 1798570905648, 10000, NULL),
+	('inbox/billing/orders', '7', 'host:13652:11:b6f8771b-6496', 2, 1798570905648, 10000, NULL),
+	('inbox/kitchen/tickets', '1', 'host:13652:12:b6f8771b-6496', 2, 1798570905693, 10000, NULL),
+	('inbox/kitchen/tickets', '2', 'host:13652:12:b6f8771b-6496', 2, 1798570905693, 10000, NULL),
+	('inbox/kitchen/tickets', '3', 'host:13652:12:b6f8771b-6496', 2, 1798570905693, 10000, NULL),
+	('inbox/kitchen/tickets', '4', 'host:13652:12:b6f8771b-6496', 2, 1798570905693, 10000, NULL),
+	('inbox/kitchen/tickets', '5', 'host:13652:12:b6f8771b-6496', 2, 1798570905693, 10000, NULL),
+	('inbox/kitchen/tickets', '6', 'host:13652:12:b6f8771b-6496', 2, 1798570905693, 10000, NULL),
+	('inbox/kitchen/tickets', '7', 'host:13652:12:b6f8771b-6496', 2, 1798570905693, 10000, NULL),
+	('inbox/sagas/replies', '0', 'host:13652:13:b6f8771b-6496', 2, 1798570905647, 10000, NULL),
+	('inbox/sagas/replies', '1', 'host:13652:13:b6f8771b-6496', 2, 1798570905647, 10000, NULL),
+	('inbox/sagas/replies', '2', 'host:13652:13:b6f8771b-6496', 2, 1798570905647, 10000, NULL),
+	('inbox/sagas/replies', '3', 'host:13652:13:b6f8771b-6496', 2, 1798570905647, 10000, NULL),
+	('inbox/sagas/replies', '4', 'host:13652:13:b6f8771b-6496', 2, 1798570905647, 10000, NULL),
+	('inbox/sagas/replies', '5', 'host:13652:13:b6f8771b-6496', 2, 1798570905647, 10000, NULL),
+	('inbox/sagas/replies', '6', 'host:13652:13:b6f8771b-6496', 2, 1798570905647, 10000, NULL),
+	('inbox/sagas/replies', '7', 'host:13652:13:b6f8771b-6496', 2, 1798570905647, 10000, NULL),
+	('drained', 'inbox/billing/orders', 'drain', 1, 1798570893067, 600000, NULL),
+	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798570893067, 600000, NULL),
+	('drained', 'inbox/sagas/replies', 'drain', 1, 1798570893067, 600000, NULL),
+	('drained', 'saga/checkout', 'drain', 1, 1798570893067, 600000, NULL),
+	('drained', 'saga/child', 'drain', 1, 1798570893067, 600000, NULL),
+	('drained', 'saga/index', 'drain', 1, 1798570893067, 600000, NULL),
+	('drained', 'saga/report', 'drain', 1, 1798570893067, 600000, NULL),
+	('drained', 'schedule/report', 'drain', 1, 1798570893067, 600000, NULL),
+	('outbox/default/members', 'host:13652:10:b6f8771b-6496', 'host:13652:10:b6f8771b-6496', 1, 1798570905322, 10000, NULL),
+	('saga-runners/members', 'host:13652:9:b6f8771b-6496', 'host:13652:9:b6f8771b-6496', 1, 1798570905422, 10000, '94710b89-1ac5-41ba-8285-e10c7acbbe2c'),
+	('inbox/billing/orders/members', 'host:13652:11:b6f8771b-6496', 'host:13652:11:b6f8771b-6496', 1, 1798570905460, 10000, NULL),
+	('inbox/kitchen/tickets/members', 'host:13652:12:b6f8771b-6496', 'host:13652:12:b6f8771b-6496', 1, 1798570905463, 10000, NULL),
+	('inbox/sagas/replies/members', 'host:13652:13:b6f8771b-6496', 'host:13652:13:b6f8771b-6496', 1, 1798570905471, 10000, NULL);
 INSERT INTO holdfast.holdfast_lock VALUES
-	('import', 1798569658347000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:22328:8:730f33d6-26a3/1", "leftMs": 5000}]', 1798569658347);
+	('import', 1798570896641000, '[{"mode": "exclusive", "ageMs": 1700, "limit": 1, "behind": 1700000, "holder": "host:13652:8:b6f8771b-6496/1", "leftMs": 5000}]', 1798570896641, 499604);
 INSERT INTO holdfast.holdfast_outbox VALUES
-	('replica', 6, 0, 7, 1798569658720, NULL, '1bc1eecc-0196-4d0b-b598-6a4ca9c35a87', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2c31b0946-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798569658695001]],"alive":[["berlin",1798569658695001,{"at":"01a2c31b0946-0000-berlin","value":"soup"}]]}}', NULL),
-	('default', 9, 1, 8, 1798569658721, NULL, '29cd8ea6-e119-4039-a2c7-9d8a37573d3d', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
+	('replica', 6, 0, 7, 1798570896805, NULL, '538c57cd-5c95-4f6b-8d21-54b16fd708b6', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2c32ded56-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798570896721001]],"alive":[["berlin",1798570896721001,{"at":"01a2c32ded56-0000-berlin","value":"soup"}]]}}', NULL),
+	('default', 9, 1, 8, 1798570896815, NULL, '65dd3ad2-302e-4bb0-8e1b-297bd792d213', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_outbox_floor VALUES
-	('default', 2, '1798569655.82569 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
+	('default', 3, '1798570884.10074 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
 INSERT INTO holdfast.holdfast_outbox_later VALUES
-	(1, 'default', 13, 1798656057097, 1798569657097, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
+	(1, 'default', 13, 1798657287841, 1798570887841, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_queue_group VALUES
-	(47319262094703, 'orders', 'mail', 8),
-	(98332832305550, 'orders', 'billing', 8),
-	(47767999634544, 'tickets', 'kitchen', 8),
-	(77463404644334, 'replies', 'sagas', 8);
+	(132527027570124, 'orders', 'mail', 8),
+	(64745320364982, 'orders', 'billing', 8),
+	(107146335779012, 'tickets', 'kitchen', 8),
+	(56819640795942, 'replies', 'sagas', 8);
 INSERT INTO holdfast.holdfast_queue_head VALUES
 	(1, 6, NULL);
 INSERT INTO holdfast.holdfast_queue_message VALUES
-	(0, 1798569657085, 1798569657334, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
-	(1, 1798569657091, 1798569657334, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
-	(2, 1798569657094, 1798569657334, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
-	(3, 1798569657095, 1798569657334, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
-	(4, 1798569657773, 1798569657781, 11, 0, 'tickets', 'asking~1qgyevd7i/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~1qgyevd7i","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
-	(5, 1798569657865, 1798569657876, 15, 0, 'tickets', 'cancelled~2adnj3dc52/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~2adnj3dc52","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+	(0, 1798570887773, 1798570888611, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
+	(1, 1798570887791, 1798570888611, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
+	(2, 1798570887801, 1798570888611, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
+	(3, 1798570887822, 1798570888611, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
+	(4, 1798570890514, 1798570891378, 11, 0, 'tickets', 'asking~j60mtu8r3/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~j60mtu8r3","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
+	(5, 1798570890698, 1798570891378, 15, 0, 'tickets', 'cancelled~3bw77bwm2/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~3bw77bwm2","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 INSERT INTO holdfast.holdfast_queue_pending VALUES
-	(47319262094703, 0, 1798569657334, 5),
-	(47319262094703, 1, 1798569657334, 7),
-	(47319262094703, 2, 1798569657334, 1),
-	(47319262094703, 3, 1798569657334, 1);
+	(132527027570124, 0, 1798570888611, 5),
+	(132527027570124, 1, 1798570888611, 7),
+	(132527027570124, 2, 1798570888611, 1),
+	(132527027570124, 3, 1798570888611, 1);
 INSERT INTO holdfast.holdfast_queue_topic VALUES
 	('orders', 0, 0),
 	('tickets', 0, 0),
 	('replies', 0, 0);
 INSERT INTO holdfast.holdfast_replica_change VALUES
-	(301, 1, 736746700151);
+	(301, 1, 286200872142);
 INSERT INTO holdfast.holdfast_replica_member VALUES
 	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_replica_record VALUES
-	('cart', 'ada', '[["berlin",1798569658695001]]', '[["berlin",1798569658695001,{"at":"01a2c31b0946-0000-berlin","value":"soup"}]]', 0, 20686664205384, 157966909472119, 1798569658697, 0);
+	('cart', 'ada', '[["berlin",1798570896721001]]', '[["berlin",1798570896721001,{"at":"01a2c32ded56-0000-berlin","value":"soup"}]]', 0, 20686664205384, 233382665960654, 1798570896729, 0);
 INSERT INTO holdfast.holdfast_saga VALUES
-	(138636865892212, 1798569657130, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798656057130, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(166850980838403, 1798569657143, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, '54f51115-90e8-4e73-80a8-d1c2a26ca8a4', 'index', NULL, NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798656057147, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(194364715955751, 1798569657110, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798569657711, 1798569657524, 1, 'host:22328:3:730f33d6-26a3', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(168596376868885, 1798569657105, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798656057701, 1798569657704, 1798569657524, 1, 'host:22328:3:730f33d6-26a3', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(107006512710477, 1798569657113, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798569657723, 1798569657524, 1, 'host:22328:3:730f33d6-26a3', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(6067688245481, 1798569657108, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798569657769, 1798569657524, 1, 'host:22328:3:730f33d6-26a3', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(4895487519390, 1798569657116, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798569657762, 1798569657494, 1, 'host:22328:3:730f33d6-26a3', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(96620407159453, 1798569657733, NULL, 6067688245481, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798656057801, 1798569657797, 1798569657777, 1, 'host:22328:3:730f33d6-26a3', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(206289101066985, 1798569657102, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798569657524, 1, 'host:22328:3:730f33d6-26a3', NULL, 1798569657803, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(146861320520914, 1798569657122, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798631258914, 1798569657853, 1798569657524, 1, 'host:22328:3:730f33d6-26a3', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
-	(35848496862744, 1798569657120, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798653794724, 1798569657852, 1798569657524, 1, 'host:22328:3:730f33d6-26a3', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(232400967056822, 1798569657118, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798569657852, 1798569657524, 1, 'host:22328:3:730f33d6-26a3', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(115077783411807, 1798569657125, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798569657524, 1, 'host:22328:3:730f33d6-26a3', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
-	(87840632265626, 1798569658658, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798569658658, NULL, 1798569658658, 1, 'host:22328:9:730f33d6-26a3', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(216321812265455, 1798569658707, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798569658707, NULL, 1798569658707, 1, 'host:22328:9:730f33d6-26a3', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
+	(37398349592301, 1798570888106, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798657288106, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(265328211982302, 1798570888133, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, '3a6cc986-2b18-4ccf-bcf2-270d8e6a9a99', 'index', NULL, NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798657288163, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(101794976719527, 1798570887917, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798657290099, 1798570890147, 1798570889025, 1, 'host:13652:3:b6f8771b-6496', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(250436915121752, 1798570887995, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798570890262, 1798570889025, 1, 'host:13652:3:b6f8771b-6496', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(247600033866032, 1798570887972, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798570890535, 1798570889025, 1, 'host:13652:3:b6f8771b-6496', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(210718955521602, 1798570888016, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798570890537, 1798570889025, 1, 'host:13652:3:b6f8771b-6496', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(54072653601999, 1798570888024, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798570890537, 1798570889025, 1, 'host:13652:3:b6f8771b-6496', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(9395428138202, 1798570888031, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798570890847, 1798570889025, 1, 'host:13652:3:b6f8771b-6496', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(192588678921212, 1798570888053, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798626772689, 1798570890683, 1798570889025, 1, 'host:13652:3:b6f8771b-6496', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(147488760713481, 1798570887890, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798570889025, 1, 'host:13652:3:b6f8771b-6496', NULL, 1798570891511, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(46210713545847, 1798570890192, NULL, 247600033866032, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798657291578, 1798570891653, 1798570891504, 1, 'host:13652:3:b6f8771b-6496', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(57168254485050, 1798570888060, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798651177521, 1798570891784, 1798570889025, 1, 'host:13652:3:b6f8771b-6496', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
+	(150819267768017, 1798570888088, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798570889025, 1, 'host:13652:3:b6f8771b-6496', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
+	(81213805768769, 1798570896542, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798570896542, NULL, 1798570896542, 1, 'host:13652:9:b6f8771b-6496', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(89671723335340, 1798570896776, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798570896776, NULL, 1798570896776, 1, 'host:13652:9:b6f8771b-6496', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
 INSERT INTO holdfast.holdfast_saga_call VALUES
-	(206289101066985, 1798569657559, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569657626, NULL),
-	(194364715955751, 1798569657559, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569657651, NULL),
-	(168596376868885, 1798569657559, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569657621, NULL),
-	(206289101066985, 1798569657641, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569657664, NULL),
-	(107006512710477, 1798569657559, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569657670, NULL),
-	(6067688245481, 1798569657559, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569657632, NULL),
-	(194364715955751, 1798569657682, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569657705, NULL),
-	(168596376868885, 1798569657668, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569657701, NULL),
-	(168596376868885, 1798569657701, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798656057701, 1798569657701, NULL),
-	(6067688245481, 1798569657697, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569657719, NULL),
-	(107006512710477, 1798569657699, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569657719, NULL),
-	(6067688245481, 1798569657720, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(4895487519390, 1798569657559, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569657746, NULL),
-	(4895487519390, 1798569657751, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569657755, NULL),
-	(4895487519390, 1798569657756, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL),
-	(35848496862744, 1798569657559, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569657784, NULL),
-	(232400967056822, 1798569657559, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569657782, NULL),
-	(35848496862744, 1798569657796, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798569657839}', 1798653794724, NULL, NULL),
-	(232400967056822, 1798569657797, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569657840, NULL),
-	(96620407159453, 1798569657801, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798656057801, 1798569657801, NULL),
-	(146861320520914, 1798569657802, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569657806, NULL),
-	(146861320520914, 1798569657807, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798569657807, NULL),
-	(146861320520914, 1798569657559, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798569657850}', 1798631258914, 1798569657786, NULL),
-	(115077783411807, 1798569657873, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798569657873, NULL),
-	(206289101066985, 1798569657664, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, 1798569657796, NULL),
-	(115077783411807, 1798569657560, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569657789, NULL),
-	(232400967056822, 1798569657841, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL),
-	(115077783411807, 1798569657825, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798569657873, NULL),
-	(87840632265626, 1798569658659, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798569658667, NULL),
-	(87840632265626, 1798569658673, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
+	(147488760713481, 1798570889253, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798570889430, NULL),
+	(101794976719527, 1798570889253, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798570889429, NULL),
+	(247600033866032, 1798570889253, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798570889431, NULL),
+	(250436915121752, 1798570889253, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798570889478, NULL),
+	(210718955521602, 1798570889253, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798570889966, NULL),
+	(101794976719527, 1798570889615, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798570890075, NULL),
+	(147488760713481, 1798570889639, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798570890075, NULL),
+	(247600033866032, 1798570889714, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798570890075, NULL),
+	(250436915121752, 1798570889724, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798570890075, NULL),
+	(101794976719527, 1798570890099, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798657290099, 1798570890099, NULL),
+	(247600033866032, 1798570890100, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(54072653601999, 1798570889253, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798570890195, NULL),
+	(9395428138202, 1798570889253, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798570890272, NULL),
+	(192588678921212, 1798570889253, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798570890282, NULL),
+	(210718955521602, 1798570890072, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798570890357, NULL),
+	(54072653601999, 1798570890288, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798570890445, NULL),
+	(192588678921212, 1798570890381, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798570890559}', 1798626772689, NULL, NULL),
+	(9395428138202, 1798570890380, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798570890573, NULL),
+	(54072653601999, 1798570890446, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL),
+	(9395428138202, 1798570890574, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL),
+	(57168254485050, 1798570891237, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798570891322, NULL),
+	(57168254485050, 1798570891323, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798570891323, NULL),
+	(150819267768017, 1798570891364, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798570891465, NULL),
+	(46210713545847, 1798570891578, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798657291578, 1798570891578, NULL),
+	(57168254485050, 1798570889253, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798570891703}', 1798651177521, 1798570891148, NULL),
+	(150819267768017, 1798570889253, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798570891342, NULL),
+	(81213805768769, 1798570896638, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(147488760713481, 1798570890100, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, 1798570891385, NULL),
+	(150819267768017, 1798570891466, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798570891466, NULL),
+	(81213805768769, 1798570896551, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798570896599, NULL);
 INSERT INTO holdfast.holdfast_saga_runner VALUES
 	('checkout', '', '{"concurrencyPerWorker":10}'),
 	('child', '', '{"concurrencyPerWorker":10}'),
 	('index', '', '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
 	('report', '', '{"concurrencyPerWorker":10}'),
-	('checkout', 'host:22328:9:730f33d6-26a3', '{"concurrencyPerWorker":10}'),
-	('child', 'host:22328:9:730f33d6-26a3', '{"concurrencyPerWorker":10}'),
-	('index', 'host:22328:9:730f33d6-26a3', '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
-	('report', 'host:22328:9:730f33d6-26a3', '{"concurrencyPerWorker":10}');
+	('checkout', 'host:13652:9:b6f8771b-6496', '{"concurrencyPerWorker":10}'),
+	('child', 'host:13652:9:b6f8771b-6496', '{"concurrencyPerWorker":10}'),
+	('index', 'host:13652:9:b6f8771b-6496', '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
+	('report', 'host:13652:9:b6f8771b-6496', '{"concurrencyPerWorker":10}');
 INSERT INTO holdfast.holdfast_saga_schedule VALUES
-	('report', 1798569657433, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:22328:9:730f33d6-26a3","isFunction":true}]', NULL, NULL, 1798599600000, NULL, 1, NULL, NULL, NULL);
+	('report', 1798570889003, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:13652:9:b6f8771b-6496","isFunction":true}]', NULL, NULL, 1798599600000, NULL, 1, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_saga_signal VALUES
-	(1798569658709301, 'signalled', 107006512710477, 'checkout', 'approved', '049aaed7-9278-4148-8250-542305bd8b1e', 'null', 1798569658709, NULL),
-	(1798569658712813, 'cancelled', 232400967056822, 'checkout', '/cancel', '676e9bba-53e3-4325-83a5-254fec41aa28', NULL, 1798569658713, NULL);
+	(1798570896780441, 'signalled', 210718955521602, 'checkout', 'approved', '793c32a4-3464-4759-b5bc-58f3192bfb28', 'null', 1798570896780, NULL),
+	(1798570896800083, 'cancelled', 9395428138202, 'checkout', '/cancel', 'c43a9cc9-a4bf-49a4-83b3-d47ffb06fe7f', NULL, 1798570896800, NULL);
 INSERT INTO holdfast.holdfast_schema VALUES
 	(1, 1, 1);
 INSERT INTO holdfast.holdfast_two_phase VALUES
-	('299b4c8eb8f159d1f3c3ce5d', '130fe09533d06fdb', 'commit', '{"bank":"7724797848879961958/5"}', '3529ecea-8308-4b35-9ecc-4a6714b14f0c', 1798569658211, 1798569658217, 1798569658241, NULL, 947, 315360000000),
-	('774b475d8eccd6d7ed0a6c17', '130fe09533d06fdb', 'commit', '{"bank":"7724797848879961958/5"}', '3529ecea-8308-4b35-9ecc-4a6714b14f0c', 1798569658308, 1798569658312, NULL, NULL, 951, 315360000000);
+	('7d8348988e6f72281751bc3e', '7376b59975cbb3ca', 'commit', '{"bank":"7724803080805924401/5"}', 'fea44096-6a61-493a-b351-993030baf5fb', 1798570894346, 1798570894408, 1798570894631, NULL, 967, 315360000000),
+	('0c51415980e2d4bfa685f8ff', '7376b59975cbb3ca', 'commit', '{"bank":"7724803080805924401/5"}', 'fea44096-6a61-493a-b351-993030baf5fb', 1798570894762, 1798570894803, NULL, NULL, 971, 315360000000);
 INSERT INTO holdfast.holdfast_two_phase_log VALUES
-	('default', '130fe09533d06fdb', '{"shop":"7724797848879961958/5 55825694 7724797848879961958/5 55825694","bank":"7724797848879961958/5 55825694 7724797848879961958/5 55825694"}', 0);
+	('default', '7376b59975cbb3ca', '{"shop":"7724803080805924401/5 24100743 7724803080805924401/5 24100743","bank":"7724803080805924401/5 24100743 7724803080805924401/5 24100743"}', 0);
 INSERT INTO holdfast.holdfast_two_phase_receipt VALUES
-	('130fe09533d06fdb', 'bank', 1798569658211, '299b4c8eb8f159d1f3c3ce5d');
+	('7376b59975cbb3ca', 'bank', 1798570894346, '7d8348988e6f72281751bc3e');
 INSERT INTO public.effect VALUES
 	('request', ''),
 	('sleeping reserve', ''),
@@ -1097,20 +1098,20 @@ INSERT INTO public.effect VALUES
 	('waiting reserve', ''),
 	('signalled reserve', ''),
 	('asking reserve', ''),
-	('billing handled', ''),
 	('cancelled reserve', ''),
 	('retrying reserve', ''),
 	('compensating reserve', ''),
 	('stuck reserve', ''),
 	('completed ship', ''),
-	('asking cook', '["replies","asking~1qgyevd7i","cook"]'),
-	('cancelled cook', '["replies","cancelled~2adnj3dc52","cook"]'),
+	('billing handled', ''),
+	('asking cook', '["replies","asking~j60mtu8r3","cook"]'),
+	('cancelled cook', '["replies","cancelled~3bw77bwm2","cook"]'),
 	('transfer finished credit', ''),
 	('transfer finished debit', ''),
 	('transfer decided credit', ''),
 	('crashed reserve', ''),
-	('given', '{"key":"e409d76e-c9d6-8b52-989a-22c0444c941e","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTY5NjU4Njk1MDAxXV0","id":"7825488622542424286","token":"1798569658347000"}');
-SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798569655842117, true);
+	('given', '{"key":"4383a741-f855-8268-ba27-49e6b48b784b","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTcwODk2NzIxMDAxXV0","id":"7825488622542424286","token":"1798570894941000"}');
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798570884117166, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_later_id_seq', 1, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_sequence_seq', 8, true);
 ALTER TABLE ONLY holdfast.holdfast_audit
@@ -1210,7 +1211,7 @@ CREATE INDEX holdfast_inbox_attempt_started ON holdfast.holdfast_inbox_attempt U
 CREATE INDEX holdfast_inbox_parked_key_queue ON holdfast.holdfast_inbox_parked USING btree (partition_no, scope, topic, key_queue, sequence);
 CREATE INDEX holdfast_inbox_parked_request ON holdfast.holdfast_inbox_parked USING btree (scope) WHERE (request IS NOT NULL);
 CREATE INDEX holdfast_lease_member ON holdfast.holdfast_lease USING btree (name) WHERE (name = owner);
-CREATE INDEX holdfast_lock_held ON holdfast.holdfast_lock USING btree (name) WHERE (entries <> '[]'::jsonb);
+CREATE INDEX holdfast_lock_held ON holdfast.holdfast_lock USING btree (listed_hour);
 CREATE INDEX holdfast_outbox_key_queue_due ON holdfast.holdfast_outbox_key_queue USING btree (partition_no, name, due_at_ms);
 CREATE INDEX holdfast_outbox_later_due ON holdfast.holdfast_outbox_later USING btree (partition_no, name, due_at_ms, id);
 CREATE INDEX holdfast_outbox_later_message ON holdfast.holdfast_outbox_later USING btree (message_id);
@@ -1274,13 +1275,13 @@ CREATE INDEX holdfast_two_phase_finished ON holdfast.holdfast_two_phase USING bt
 CREATE INDEX holdfast_two_phase_open ON holdfast.holdfast_two_phase USING btree (log, begun_at_ms, id) WHERE (finished_at_ms IS NULL);
 CREATE TRIGGER holdfast_count AFTER INSERT OR DELETE OR UPDATE ON holdfast.holdfast_replica_record FOR EACH ROW EXECUTE FUNCTION holdfast.holdfast_replica_count();
 CREATE TRIGGER holdfast_count_all AFTER TRUNCATE ON holdfast.holdfast_replica_record FOR EACH STATEMENT EXECUTE FUNCTION holdfast.holdfast_replica_count();
-UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7724797848879961958/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
+UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7724803080805924401/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
 COMMIT;
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer decided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(130fe09533d06fdb,bank,1798569658308,774b475d8eccd6d7ed0a6c17)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:130fe09533d06fdb:774b475d8eccd6d7ed0a6c17:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(7376b59975cbb3ca,bank,1798570894762,0c51415980e2d4bfa685f8ff)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:7376b59975cbb3ca:0c51415980e2d4bfa685f8ff:bank';
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer undecided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(130fe09533d06fdb,bank,1798569658312,fddb41a2a8975689f868fc1f)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:130fe09533d06fdb:fddb41a2a8975689f868fc1f:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(7376b59975cbb3ca,bank,1798570894800,f4a3451c8b964f465efbdf0f)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:7376b59975cbb3ca:f4a3451c8b964f465efbdf0f:bank';

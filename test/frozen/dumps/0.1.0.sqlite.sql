@@ -12,53 +12,53 @@ CREATE TABLE IF NOT EXISTS "holdfast_lease" (
   heartbeat text,
   primary key (scope, name)
 ) without rowid;
-INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798569659715,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798569659715,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798569659544,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798569659715,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798569659544,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/checkout','drain',1,1798569659715,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/child','drain',1,1798569659715,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/index','drain',1,1798569659715,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/report','drain',1,1798569659715,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798569659715,600000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:22328:24:730f33d6-26a3',2,1798569669778,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:22328:24:730f33d6-26a3',2,1798569669778,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:22328:24:730f33d6-26a3',2,1798569669778,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:22328:24:730f33d6-26a3',2,1798569669778,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:22328:24:730f33d6-26a3',2,1798569669778,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:22328:24:730f33d6-26a3',2,1798569669778,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:22328:24:730f33d6-26a3',2,1798569669778,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:22328:24:730f33d6-26a3',2,1798569669778,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:22328:24:730f33d6-26a3','host:22328:24:730f33d6-26a3',1,1798569669766,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:22328:25:730f33d6-26a3',2,1798569669780,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:22328:25:730f33d6-26a3',2,1798569669780,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:22328:25:730f33d6-26a3',2,1798569669780,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:22328:25:730f33d6-26a3',2,1798569669780,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:22328:25:730f33d6-26a3',2,1798569669780,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:22328:25:730f33d6-26a3',2,1798569669780,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:22328:25:730f33d6-26a3',2,1798569669780,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:22328:25:730f33d6-26a3',2,1798569669780,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:22328:25:730f33d6-26a3','host:22328:25:730f33d6-26a3',1,1798569669773,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:22328:15:730f33d6-26a3',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:22328:15:730f33d6-26a3',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:22328:15:730f33d6-26a3',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:22328:15:730f33d6-26a3',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:22328:15:730f33d6-26a3',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:22328:15:730f33d6-26a3',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:22328:15:730f33d6-26a3',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:22328:15:730f33d6-26a3',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:22328:26:730f33d6-26a3',2,1798569669780,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:22328:26:730f33d6-26a3',2,1798569669780,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:22328:26:730f33d6-26a3',2,1798569669780,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:22328:26:730f33d6-26a3',2,1798569669780,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:22328:26:730f33d6-26a3',2,1798569669780,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:22328:26:730f33d6-26a3',2,1798569669780,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:22328:26:730f33d6-26a3',2,1798569669780,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:22328:26:730f33d6-26a3',2,1798569669780,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:22328:26:730f33d6-26a3','host:22328:26:730f33d6-26a3',1,1798569669775,10000,NULL);
-INSERT INTO holdfast_lease VALUES('outbox/default/members','host:22328:23:730f33d6-26a3','host:22328:23:730f33d6-26a3',1,1798569669765,10000,NULL);
-INSERT INTO holdfast_lease VALUES('saga-runners/members','host:22328:22:730f33d6-26a3','host:22328:22:730f33d6-26a3',1,1798569669766,10000,'d099bda7-227e-4621-96d3-b8fa17287868');
+INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798570901249,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798570901249,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798570899302,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798570901249,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798570899302,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/checkout','drain',1,1798570901249,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/child','drain',1,1798570901249,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/index','drain',1,1798570901249,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/report','drain',1,1798570901249,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798570901249,600000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:13652:24:b6f8771b-6496',2,1798570911873,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:13652:24:b6f8771b-6496',2,1798570911873,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:13652:24:b6f8771b-6496',2,1798570911873,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:13652:24:b6f8771b-6496',2,1798570911873,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:13652:24:b6f8771b-6496',2,1798570911873,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:13652:24:b6f8771b-6496',2,1798570911873,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:13652:24:b6f8771b-6496',2,1798570911873,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:13652:24:b6f8771b-6496',2,1798570911873,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:13652:24:b6f8771b-6496','host:13652:24:b6f8771b-6496',1,1798570911740,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:13652:25:b6f8771b-6496',2,1798570911896,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:13652:25:b6f8771b-6496',2,1798570911896,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:13652:25:b6f8771b-6496',2,1798570911896,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:13652:25:b6f8771b-6496',2,1798570911896,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:13652:25:b6f8771b-6496',2,1798570911896,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:13652:25:b6f8771b-6496',2,1798570911896,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:13652:25:b6f8771b-6496',2,1798570911896,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:13652:25:b6f8771b-6496',2,1798570911896,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:13652:25:b6f8771b-6496','host:13652:25:b6f8771b-6496',1,1798570911780,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:13652:15:b6f8771b-6496',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:13652:15:b6f8771b-6496',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:13652:15:b6f8771b-6496',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:13652:15:b6f8771b-6496',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:13652:15:b6f8771b-6496',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:13652:15:b6f8771b-6496',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:13652:15:b6f8771b-6496',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:13652:15:b6f8771b-6496',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:13652:26:b6f8771b-6496',2,1798570911919,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:13652:26:b6f8771b-6496',2,1798570911919,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:13652:26:b6f8771b-6496',2,1798570911919,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:13652:26:b6f8771b-6496',2,1798570911919,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:13652:26:b6f8771b-6496',2,1798570911919,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:13652:26:b6f8771b-6496',2,1798570911919,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:13652:26:b6f8771b-6496',2,1798570911919,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:13652:26:b6f8771b-6496',2,1798570911919,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:13652:26:b6f8771b-6496','host:13652:26:b6f8771b-6496',1,1798570911803,10000,NULL);
+INSERT INTO holdfast_lease VALUES('outbox/default/members','host:13652:23:b6f8771b-6496','host:13652:23:b6f8771b-6496',1,1798570911737,10000,NULL);
+INSERT INTO holdfast_lease VALUES('saga-runners/members','host:13652:22:b6f8771b-6496','host:13652:22:b6f8771b-6496',1,1798570911737,10000,'5b82c9a5-2f7c-41c2-81a3-75e0cba31884');
 CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   id text not null,
   beat integer not null,
@@ -66,9 +66,9 @@ CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   ttl_ms integer not null,
   primary key (id, beat)
 );
-INSERT INTO holdfast_heartbeat VALUES('517f3843-f78b-4e4c-9fe1-398792104c28',1,1798569669517,10000);
-INSERT INTO holdfast_heartbeat VALUES('68612ab5-d5a9-4175-b337-1bf1859e44fd',4,1798569669593,10000);
-INSERT INTO holdfast_heartbeat VALUES('d099bda7-227e-4621-96d3-b8fa17287868',4,1798569669766,10000);
+INSERT INTO holdfast_heartbeat VALUES('d0fd632d-a89a-4338-9356-075f55fd3d9b',1,1798570909263,10000);
+INSERT INTO holdfast_heartbeat VALUES('7b616151-ef98-4a88-b574-cd399924b64d',4,1798570909893,10000);
+INSERT INTO holdfast_heartbeat VALUES('5b82c9a5-2f7c-41c2-81a3-75e0cba31884',4,1798570911737,10000);
 CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   scope text not null,
   id text not null,
@@ -79,21 +79,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   retention_ms integer not null default 604800000,
   primary key (scope, id, phase)
 ) without rowid;
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798569659654,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798569659650,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~cp79ch9qj/cook:do','tickets',1,NULL,1798569659690,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~6w40gzfvs/cook:do','tickets',1,NULL,1798569659690,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798569659557,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~cp79ch9qj','',0,NULL,1798569659690,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~cp79ch9qj','cook/do',0,NULL,1798569659690,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~6w40gzfvs','',0,NULL,1798569659691,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~6w40gzfvs','cook/do',0,NULL,1798569659691,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798570900728,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798570900707,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~1wgyyw1ojw/cook:do','tickets',1,NULL,1798570901037,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~8fxmjsmzx/cook:do','tickets',1,NULL,1798570901048,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798570899385,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~1wgyyw1ojw','',0,NULL,1798570901046,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~1wgyyw1ojw','cook/do',0,NULL,1798570901046,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~8fxmjsmzx','',0,NULL,1798570901064,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~8fxmjsmzx','cook/do',0,NULL,1798570901064,315360000000);
 CREATE TABLE IF NOT EXISTS "holdfast_fence" (
   resource text primary key,
   token integer not null,
   holder text not null
 ) without rowid;
-INSERT INTO holdfast_fence VALUES('import',1798569659736000,'host:22328:21:730f33d6-26a3/1');
+INSERT INTO holdfast_fence VALUES('import',1798570901603000,'host:13652:21:b6f8771b-6496/1');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   sequence integer primary key autoincrement,
   name text not null,
@@ -107,8 +107,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798569659821,NULL,'fbdfa7b5-1c37-4e07-9b50-701ba5e904ca','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2c31b0dab-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798569659819001]],"alive":[["berlin",1798569659819001,{"at":"01a2c31b0dab-0000-berlin","value":"soup"}]]}}',NULL);
-INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798569659821,NULL,'452c3a02-c745-4fac-ac4f-f4561be676a6','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798570902395,NULL,'7907df57-7e1e-42eb-9910-b93c189c9fc2','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2c32e0328-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798570902312001]],"alive":[["berlin",1798570902312001,{"at":"01a2c32e0328-0000-berlin","value":"soup"}]]}}',NULL);
+INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798570902395,NULL,'dde009e4-163b-4668-abb3-53268efcb23e','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   id integer primary key autoincrement,
   name text not null,
@@ -121,7 +121,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798656059563,1798569659563,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798657299424,1798570899424,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_parked" (
   name text not null,
   partition_no integer not null,
@@ -163,7 +163,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_dead_letter" (
   cause text not null default '',
   error text
 );
-INSERT INTO holdfast_dead_letter VALUES('bcc00e75-7ecf-43ee-a995-af490c5a008b','inbox/billing',7,1,0,NULL,0,1798569659654,1798569659560,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+INSERT INTO holdfast_dead_letter VALUES('4c03181b-59ef-437a-a149-9feb48659e2d','inbox/billing',7,1,0,NULL,0,1798570900753,1798570899422,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_attempt" (
   scope text not null,
   id text not null,
@@ -178,30 +178,30 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_session" (
   owner text not null,
   primary key (scope, partition_no)
 );
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:22328:24:730f33d6-26a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:22328:24:730f33d6-26a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:22328:24:730f33d6-26a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:22328:24:730f33d6-26a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:22328:24:730f33d6-26a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:22328:24:730f33d6-26a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:22328:24:730f33d6-26a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:22328:24:730f33d6-26a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:22328:25:730f33d6-26a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:22328:25:730f33d6-26a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:22328:25:730f33d6-26a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:22328:25:730f33d6-26a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:22328:25:730f33d6-26a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:22328:25:730f33d6-26a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:22328:25:730f33d6-26a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:22328:25:730f33d6-26a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:22328:26:730f33d6-26a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:22328:26:730f33d6-26a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:22328:26:730f33d6-26a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:22328:26:730f33d6-26a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:22328:26:730f33d6-26a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:22328:26:730f33d6-26a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:22328:26:730f33d6-26a3');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:22328:26:730f33d6-26a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:13652:24:b6f8771b-6496');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:13652:24:b6f8771b-6496');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:13652:24:b6f8771b-6496');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:13652:24:b6f8771b-6496');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:13652:24:b6f8771b-6496');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:13652:24:b6f8771b-6496');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:13652:24:b6f8771b-6496');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:13652:24:b6f8771b-6496');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:13652:25:b6f8771b-6496');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:13652:25:b6f8771b-6496');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:13652:25:b6f8771b-6496');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:13652:25:b6f8771b-6496');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:13652:25:b6f8771b-6496');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:13652:25:b6f8771b-6496');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:13652:25:b6f8771b-6496');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:13652:25:b6f8771b-6496');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:13652:26:b6f8771b-6496');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:13652:26:b6f8771b-6496');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:13652:26:b6f8771b-6496');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:13652:26:b6f8771b-6496');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:13652:26:b6f8771b-6496');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:13652:26:b6f8771b-6496');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:13652:26:b6f8771b-6496');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:13652:26:b6f8771b-6496');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   scope text not null,
   topic text not null,
@@ -220,8 +220,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   request text,
   primary key (message_id, scope, topic)
 );
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798569659614001,2,1798569659612,1798643252441,'1798569659561','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798569659614002,1,1798569659612,1798569659651,'1798569659561','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798570900218001,2,1798570900137,1798633009660,'1798570899423','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798570900218002,1,1798570900137,1798570900708,'1798570899423','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_head" (
   id integer primary key,
   next_offset integer not null default 0,
@@ -243,10 +243,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_group" (
   partitions integer not null,
   unique (topic, group_name)
 );
-INSERT INTO holdfast_queue_group VALUES(13683329972597,'tickets','kitchen',8);
-INSERT INTO holdfast_queue_group VALUES(106690723534941,'orders','billing',8);
-INSERT INTO holdfast_queue_group VALUES(113424835840788,'orders','mail',8);
-INSERT INTO holdfast_queue_group VALUES(131095695986363,'replies','sagas',8);
+INSERT INTO holdfast_queue_group VALUES(58558352323735,'orders','billing',8);
+INSERT INTO holdfast_queue_group VALUES(66982218008078,'orders','mail',8);
+INSERT INTO holdfast_queue_group VALUES(111571663097704,'replies','sagas',8);
+INSERT INTO holdfast_queue_group VALUES(139875455485012,'tickets','kitchen',8);
 CREATE TABLE IF NOT EXISTS "holdfast_consumer" (
   topic text not null,
   name text not null,
@@ -273,12 +273,12 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_message" (
   headers text,
   primary key (topic, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_message VALUES(0,1798569659559,1798569659612,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(1,1798569659560,1798569659612,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(2,1798569659561,1798569659612,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(3,1798569659561,1798569659612,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(4,1798569659676,1798569659688,11,0,'tickets','asking~cp79ch9qj/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~cp79ch9qj","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
-INSERT INTO holdfast_queue_message VALUES(5,1798569659676,1798569659688,15,0,'tickets','cancelled~6w40gzfvs/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~6w40gzfvs","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(0,1798570899422,1798570900137,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(1,1798570899422,1798570900137,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(2,1798570899423,1798570900137,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(3,1798570899423,1798570900137,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(4,1798570900877,1798570900981,11,0,'tickets','asking~1wgyyw1ojw/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~1wgyyw1ojw","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(5,1798570900877,1798570900981,15,0,'tickets','cancelled~8fxmjsmzx/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~8fxmjsmzx","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   group_id integer not null,
   log_offset integer not null,
@@ -286,10 +286,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   partition_no integer not null,
   primary key (group_id, partition_no, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_pending VALUES(113424835840788,2,1798569659612,1);
-INSERT INTO holdfast_queue_pending VALUES(113424835840788,3,1798569659612,1);
-INSERT INTO holdfast_queue_pending VALUES(113424835840788,0,1798569659612,5);
-INSERT INTO holdfast_queue_pending VALUES(113424835840788,1,1798569659612,7);
+INSERT INTO holdfast_queue_pending VALUES(66982218008078,2,1798570900137,1);
+INSERT INTO holdfast_queue_pending VALUES(66982218008078,3,1798570900137,1);
+INSERT INTO holdfast_queue_pending VALUES(66982218008078,0,1798570900137,5);
+INSERT INTO holdfast_queue_pending VALUES(66982218008078,1,1798570900137,7);
 CREATE TABLE IF NOT EXISTS "holdfast_two_phase_log" (
   name text primary key,
   id text not null,
@@ -326,9 +326,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_lock" (
   name text primary key,
   token integer not null,
   entries text not null,
-  changed_ms integer not null
+  changed_ms integer not null,
+  listed_hour integer not null default 0
 ) without rowid;
-INSERT INTO holdfast_lock VALUES('import',1798569659736000,'[{"holder":"host:22328:21:730f33d6-26a3/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798569659736);
+INSERT INTO holdfast_lock VALUES('import',1798570901603000,'[{"holder":"host:13652:21:b6f8771b-6496/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798570901603,499604);
 CREATE TABLE IF NOT EXISTS "holdfast_id_counter" (
   name text not null,
   instance integer not null,
@@ -394,21 +395,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga" (
     when begun = 0 and due_at_ms > started_at_ms then 'scheduled'
     else 'queued' end) stored
 );
-INSERT INTO holdfast_saga VALUES(21715912641291,1798569659565,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout',NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798569659601,1,'host:22328:16:730f33d6-26a3',NULL,1798569659684,'completed',NULL,NULL,'{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL);
-INSERT INTO holdfast_saga VALUES(158569786929593,1798569659566,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798656059659,1798569659685,1798569659601,1,'host:22328:16:730f33d6-26a3',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(180465613543307,1798569659566,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout',NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798569659699,1798569659601,1,'host:22328:16:730f33d6-26a3',NULL,NULL,'forward','child','[{"for":"child","name":"parent/child"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(133068883314609,1798569659566,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798569659685,1798569659601,1,'host:22328:16:730f33d6-26a3',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(18807346787264,1798569659567,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798569659685,1798569659601,1,'host:22328:16:730f33d6-26a3',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(35828225624971,1798569659567,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout',NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798569659685,1798569659601,1,'host:22328:16:730f33d6-26a3',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(19443048352552,1798569659568,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798569659685,1798569659601,1,'host:22328:16:730f33d6-26a3',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(170885936990661,1798569659568,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798649186923,1798569659685,1798569659601,1,'host:22328:16:730f33d6-26a3',NULL,NULL,'forward','retry','[{"for":"retry","name":"charge"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(226334716445130,1798569659570,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798639858973,1798569659699,1798569659601,1,'host:22328:16:730f33d6-26a3',NULL,NULL,'compensating','retry','[{"for":"retry","name":"reserve"}]',NULL,'{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}',NULL);
-INSERT INTO holdfast_saga VALUES(90837796557865,1798569659571,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798569659601,1,'host:22328:16:730f33d6-26a3',NULL,NULL,'stuck',NULL,NULL,NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}','ad87ef1434');
-INSERT INTO holdfast_saga VALUES(279247151862504,1798569659571,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798656059571,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(163745391045107,1798569659572,NULL,NULL,NULL,2592000000,NULL,0,0,0,'62d84446-b36b-4dee-a2a4-e0e9d1f7ed86','index',NULL,NULL,NULL,'page','hBSe1SrjMv-5LVbU','"last"',NULL,'debounce',0,0,0,0,0,0,0,NULL,NULL,NULL,1798656059573,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(96760917553645,1798569659675,NULL,180465613543307,NULL,315360000000,NULL,0,0,0,'parent/child','child',NULL,'parent',NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798656059697,1798569659703,1798569659697,1,'host:22328:16:730f33d6-26a3',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(138778989936497,1798569659800,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798569659800,NULL,1798569659800,1,'host:22328:22:730f33d6-26a3',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(33457692447189,1798569659820,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout',NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798569659820,NULL,1798569659820,1,'host:22328:22:730f33d6-26a3',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(167154704559681,1798570899471,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout',NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798570899980,1,'host:13652:16:b6f8771b-6496',NULL,1798570900948,'completed',NULL,NULL,'{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(57374965017832,1798570899472,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798657300793,1798570901097,1798570899980,1,'host:13652:16:b6f8771b-6496',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(221030349713843,1798570899524,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout',NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798570901156,1798570899980,1,'host:13652:16:b6f8771b-6496',NULL,NULL,'forward','child','[{"for":"child","name":"parent/child"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(190983786839494,1798570899525,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798570901097,1798570899980,1,'host:13652:16:b6f8771b-6496',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(119069106049986,1798570899545,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798570901097,1798570899980,1,'host:13652:16:b6f8771b-6496',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(193165420608140,1798570899546,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout',NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798570901097,1798570899980,1,'host:13652:16:b6f8771b-6496',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(23817539042925,1798570899573,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798570901097,1798570899980,1,'host:13652:16:b6f8771b-6496',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(252705166658997,1798570899574,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798645931070,1798570901097,1798570899980,1,'host:13652:16:b6f8771b-6496',NULL,NULL,'forward','retry','[{"for":"retry","name":"charge"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(199598949121363,1798570899574,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798643127886,1798570901196,1798570899980,1,'host:13652:16:b6f8771b-6496',NULL,NULL,'compensating','retry','[{"for":"retry","name":"reserve"}]',NULL,'{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}',NULL);
+INSERT INTO holdfast_saga VALUES(233176035400213,1798570899575,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798570899980,1,'host:13652:16:b6f8771b-6496',NULL,NULL,'stuck',NULL,NULL,NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}','ad87ef1434');
+INSERT INTO holdfast_saga VALUES(162877883074796,1798570899576,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798657299576,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(113572057086560,1798570899628,NULL,NULL,NULL,2592000000,NULL,0,0,0,'a6e2fc97-7d46-4474-af0d-ddadbebf8e77','index',NULL,NULL,NULL,'page','hBSe1SrjMv-5LVbU','"last"',NULL,'debounce',0,0,0,0,0,0,0,NULL,NULL,NULL,1798657299643,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(149888164815146,1798570900876,NULL,221030349713843,NULL,315360000000,NULL,0,0,0,'parent/child','child',NULL,'parent',NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798657300932,1798570901196,1798570900904,1,'host:13652:16:b6f8771b-6496',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(214451889014727,1798570902202,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798570902202,NULL,1798570902202,1,'host:13652:22:b6f8771b-6496',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(32381752654197,1798570902313,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout',NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798570902313,NULL,1798570902313,1,'host:13652:22:b6f8771b-6496',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_call" (
   incarnation integer not null,
   began_at_ms integer not null,
@@ -433,36 +434,36 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_call" (
   finished_at_ms integer,
   primary key (incarnation, position)
 ) without rowid;
-INSERT INTO holdfast_saga_call VALUES(18807346787264,1798569659631,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569659637,NULL);
-INSERT INTO holdfast_saga_call VALUES(18807346787264,1798569659643,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569659658,NULL);
-INSERT INTO holdfast_saga_call VALUES(19443048352552,1798569659631,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569659639,NULL);
-INSERT INTO holdfast_saga_call VALUES(19443048352552,1798569659643,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569659658,NULL);
-INSERT INTO holdfast_saga_call VALUES(19443048352552,1798569659660,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(21715912641291,1798569659631,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569659632,NULL);
-INSERT INTO holdfast_saga_call VALUES(21715912641291,1798569659643,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569659658,NULL);
-INSERT INTO holdfast_saga_call VALUES(21715912641291,1798569659660,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,1798569659680,NULL);
-INSERT INTO holdfast_saga_call VALUES(35828225624971,1798569659631,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569659638,NULL);
-INSERT INTO holdfast_saga_call VALUES(35828225624971,1798569659643,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569659658,NULL);
-INSERT INTO holdfast_saga_call VALUES(35828225624971,1798569659660,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(90837796557865,1798569659660,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798569659660,NULL);
-INSERT INTO holdfast_saga_call VALUES(90837796557865,1798569659631,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569659642,NULL);
-INSERT INTO holdfast_saga_call VALUES(90837796557865,1798569659643,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569659658,NULL);
-INSERT INTO holdfast_saga_call VALUES(96760917553645,1798569659697,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798656059697,1798569659697,NULL);
-INSERT INTO holdfast_saga_call VALUES(133068883314609,1798569659631,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569659636,NULL);
-INSERT INTO holdfast_saga_call VALUES(133068883314609,1798569659643,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569659658,NULL);
-INSERT INTO holdfast_saga_call VALUES(138778989936497,1798569659800,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569659803,NULL);
-INSERT INTO holdfast_saga_call VALUES(138778989936497,1798569659804,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(158569786929593,1798569659631,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569659634,NULL);
-INSERT INTO holdfast_saga_call VALUES(158569786929593,1798569659643,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569659658,NULL);
-INSERT INTO holdfast_saga_call VALUES(158569786929593,1798569659659,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798656059659,1798569659659,NULL);
-INSERT INTO holdfast_saga_call VALUES(170885936990661,1798569659631,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569659640,NULL);
-INSERT INTO holdfast_saga_call VALUES(170885936990661,1798569659643,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798569659657}',1798649186923,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(180465613543307,1798569659631,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798569659635,NULL);
-INSERT INTO holdfast_saga_call VALUES(180465613543307,1798569659643,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569659658,NULL);
-INSERT INTO holdfast_saga_call VALUES(180465613543307,1798569659660,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(226334716445130,1798569659660,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798569659660,NULL);
-INSERT INTO holdfast_saga_call VALUES(226334716445130,1798569659631,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798569659683}',1798639858973,1798569659641,NULL);
-INSERT INTO holdfast_saga_call VALUES(226334716445130,1798569659643,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798569659658,NULL);
+INSERT INTO holdfast_saga_call VALUES(23817539042925,1798570900471,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798570900578,NULL);
+INSERT INTO holdfast_saga_call VALUES(23817539042925,1798570900615,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798570900784,NULL);
+INSERT INTO holdfast_saga_call VALUES(23817539042925,1798570900805,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(57374965017832,1798570900471,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798570900522,NULL);
+INSERT INTO holdfast_saga_call VALUES(57374965017832,1798570900615,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798570900784,NULL);
+INSERT INTO holdfast_saga_call VALUES(57374965017832,1798570900793,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798657300793,1798570900793,NULL);
+INSERT INTO holdfast_saga_call VALUES(119069106049986,1798570900471,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798570900551,NULL);
+INSERT INTO holdfast_saga_call VALUES(119069106049986,1798570900615,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798570900784,NULL);
+INSERT INTO holdfast_saga_call VALUES(149888164815146,1798570900932,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798657300932,1798570900932,NULL);
+INSERT INTO holdfast_saga_call VALUES(167154704559681,1798570900471,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798570900472,NULL);
+INSERT INTO holdfast_saga_call VALUES(167154704559681,1798570900615,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798570900784,NULL);
+INSERT INTO holdfast_saga_call VALUES(167154704559681,1798570900805,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,1798570900901,NULL);
+INSERT INTO holdfast_saga_call VALUES(190983786839494,1798570900471,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798570900524,NULL);
+INSERT INTO holdfast_saga_call VALUES(190983786839494,1798570900615,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798570900784,NULL);
+INSERT INTO holdfast_saga_call VALUES(193165420608140,1798570900471,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798570900552,NULL);
+INSERT INTO holdfast_saga_call VALUES(193165420608140,1798570900615,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798570900784,NULL);
+INSERT INTO holdfast_saga_call VALUES(193165420608140,1798570900805,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(199598949121363,1798570900805,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798570900805,NULL);
+INSERT INTO holdfast_saga_call VALUES(199598949121363,1798570900471,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798570900932}',1798643127886,1798570900580,NULL);
+INSERT INTO holdfast_saga_call VALUES(199598949121363,1798570900615,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798570900784,NULL);
+INSERT INTO holdfast_saga_call VALUES(214451889014727,1798570902203,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798570902242,NULL);
+INSERT INTO holdfast_saga_call VALUES(214451889014727,1798570902244,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(221030349713843,1798570900471,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798570900523,NULL);
+INSERT INTO holdfast_saga_call VALUES(221030349713843,1798570900615,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798570900784,NULL);
+INSERT INTO holdfast_saga_call VALUES(221030349713843,1798570900805,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(233176035400213,1798570900805,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798570900805,NULL);
+INSERT INTO holdfast_saga_call VALUES(233176035400213,1798570900471,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798570900612,NULL);
+INSERT INTO holdfast_saga_call VALUES(233176035400213,1798570900615,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798570900784,NULL);
+INSERT INTO holdfast_saga_call VALUES(252705166658997,1798570900471,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798570900579,NULL);
+INSERT INTO holdfast_saga_call VALUES(252705166658997,1798570900615,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798570900783}',1798645931070,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_signal" (
   number integer primary key,
   saga_id text not null,
@@ -475,8 +476,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_signal" (
   refusal text,
   unique (incarnation, name, id)
 );
-INSERT INTO holdfast_saga_signal VALUES(1,'signalled',18807346787264,'checkout','approved','9d16d56a-f480-40c2-af88-a946806db857','null',1798569659821,NULL);
-INSERT INTO holdfast_saga_signal VALUES(2,'cancelled',19443048352552,'checkout','/cancel','189ccc2b-ff72-46b6-8892-a4952d2c9806',NULL,1798569659821,NULL);
+INSERT INTO holdfast_saga_signal VALUES(1,'signalled',119069106049986,'checkout','approved','c902f265-72fa-4437-8400-ce44f3bdb62c','null',1798570902362,NULL);
+INSERT INTO holdfast_saga_signal VALUES(2,'cancelled',23817539042925,'checkout','/cancel','88e28be2-3f61-445d-825f-7ff5dbabcffc',NULL,1798570902393,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_schedule" (
   name text primary key,
   last_tick_ms integer not null,
@@ -493,7 +494,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_schedule" (
   input text,
   context text
 );
-INSERT INTO holdfast_saga_schedule VALUES('report',1798569659598,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:22328:22:730f33d6-26a3","isFunction":true}]',NULL,NULL,1798599600000,NULL,1,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_schedule VALUES('report',1798570899918,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:13652:22:b6f8771b-6496","isFunction":true}]',NULL,NULL,1798599600000,NULL,1,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_runner" (
   name text not null,
   owner text not null,
@@ -501,13 +502,13 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_runner" (
   primary key (name, owner)
 ) without rowid;
 INSERT INTO holdfast_saga_runner VALUES('checkout','','{"concurrencyPerWorker":10}');
-INSERT INTO holdfast_saga_runner VALUES('checkout','host:22328:22:730f33d6-26a3','{"concurrencyPerWorker":10}');
+INSERT INTO holdfast_saga_runner VALUES('checkout','host:13652:22:b6f8771b-6496','{"concurrencyPerWorker":10}');
 INSERT INTO holdfast_saga_runner VALUES('child','','{"concurrencyPerWorker":10}');
-INSERT INTO holdfast_saga_runner VALUES('child','host:22328:22:730f33d6-26a3','{"concurrencyPerWorker":10}');
+INSERT INTO holdfast_saga_runner VALUES('child','host:13652:22:b6f8771b-6496','{"concurrencyPerWorker":10}');
 INSERT INTO holdfast_saga_runner VALUES('index','','{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}');
-INSERT INTO holdfast_saga_runner VALUES('index','host:22328:22:730f33d6-26a3','{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}');
+INSERT INTO holdfast_saga_runner VALUES('index','host:13652:22:b6f8771b-6496','{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}');
 INSERT INTO holdfast_saga_runner VALUES('report','','{"concurrencyPerWorker":10}');
-INSERT INTO holdfast_saga_runner VALUES('report','host:22328:22:730f33d6-26a3','{"concurrencyPerWorker":10}');
+INSERT INTO holdfast_saga_runner VALUES('report','host:13652:22:b6f8771b-6496','{"concurrencyPerWorker":10}');
 CREATE TABLE IF NOT EXISTS "holdfast_saga_rate_window" (
   rate_key text primary key,
   window_at_ms integer not null,
@@ -537,7 +538,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_record" (
   retention_ms integer not null default 0,
   primary key (collection, record_key)
 );
-INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin",1798569659819001]]','[["berlin",1798569659819001,{"at":"01a2c31b0dab-0000-berlin","value":"soup"}]]',0,20686664205384,90208149406549,1798569659820,0);
+INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin",1798570902312001]]','[["berlin",1798570902312001,{"at":"01a2c32e0328-0000-berlin","value":"soup"}]]',0,20686664205384,277200505298825,1798570902312,0);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_member" (
   replica text primary key,
   is_self integer not null default 0,
@@ -570,7 +571,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_ack" (
 CREATE TABLE IF NOT EXISTS "holdfast_replica_epoch" (id text primary key, changes integer not null);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_sum" (bucket integer primary key, records integer not null, digests integer not null) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_replica_change" (leaf integer not null, records integer not null, digest integer not null);
-INSERT INTO holdfast_replica_change VALUES(301,1,48195928917);
+INSERT INTO holdfast_replica_change VALUES(301,1,123575099273);
 CREATE TABLE IF NOT EXISTS "holdfast_audit" (
   id text primary key,
   at_ms integer not null,
@@ -591,7 +592,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_history" (
   failed integer not null,
   longest_wait integer not null
 );
-INSERT INTO holdfast_history VALUES(1120,29976160,0,0,0);
+INSERT INTO holdfast_history VALUES(1141,29976181,0,0,0);
 CREATE TABLE IF NOT EXISTS "holdfast_placement" (subject text primary key, value text not null) without rowid;
 CREATE TABLE effect (what text, detail text);
 INSERT INTO effect VALUES('request','');
@@ -607,10 +608,10 @@ INSERT INTO effect VALUES('compensating reserve','');
 INSERT INTO effect VALUES('stuck reserve','');
 INSERT INTO effect VALUES('billing handled','');
 INSERT INTO effect VALUES('completed ship','');
-INSERT INTO effect VALUES('asking cook','["replies","asking~cp79ch9qj","cook"]');
-INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~6w40gzfvs","cook"]');
+INSERT INTO effect VALUES('asking cook','["replies","asking~1wgyyw1ojw","cook"]');
+INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~8fxmjsmzx","cook"]');
 INSERT INTO effect VALUES('crashed reserve','');
-INSERT INTO effect VALUES('given','{"key":"8c9b11c4-689e-8a03-bec9-19da02f4784a","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTY5NjU5ODE5MDAxXV0","id":"7825488622542424286","token":"1798569659736000"}');
+INSERT INTO effect VALUES('given','{"key":"3a01a470-a210-8c0a-bb34-3edd7b3674af","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTcwOTAyMzEyMDAxXV0","id":"7825488622542424286","token":"1798570901603000"}');
 DELETE FROM sqlite_sequence;
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox',8);
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox_later',1);
@@ -644,7 +645,7 @@ CREATE INDEX "holdfast_two_phase_open" on "holdfast_two_phase" (log, begun_at_ms
 CREATE INDEX "holdfast_two_phase_finished" on "holdfast_two_phase" (log, decision, begun_at_ms, id)
   where finished_at_ms is not null;
 CREATE INDEX "holdfast_two_phase_expiry" on "holdfast_two_phase" ((begun_at_ms + retention_ms)) where decision = 'abort' and finished_at_ms is not null;
-CREATE INDEX "holdfast_lock_held" on "holdfast_lock" (name) where entries <> '[]';
+CREATE INDEX "holdfast_lock_held" on "holdfast_lock" (listed_hour);
 CREATE INDEX "holdfast_saga_poll" on "holdfast_saga" (name, poll_at_ms)
   where poll_at_ms is not null and urgency >= 0;
 CREATE INDEX "holdfast_saga_urgency" on "holdfast_saga" (name, urgency, poll_at_ms, place)

@@ -620,9 +620,10 @@ create table "holdfast_lock" (
   name text primary key,
   token bigint not null,
   entries jsonb not null,
-  changed_ms bigint not null
+  changed_ms bigint not null,
+  listed_hour bigint not null default 0
 ) with (fillfactor = 50);
-create index "holdfast_lock_held" on "holdfast_lock" (name) where entries <> '[]';
+create index "holdfast_lock_held" on "holdfast_lock" (listed_hour);
 create table "holdfast_id_counter" (
   name text not null,
   instance integer not null,

@@ -286,10 +286,11 @@ create table if not exists "holdfast_lock" (
   name text primary key,
   token integer not null,
   entries text not null,
-  changed_ms integer not null
+  changed_ms integer not null,
+  listed_hour integer not null default 0
 ) without rowid;
 --> statement-breakpoint
-create index if not exists "holdfast_lock_held" on "holdfast_lock" (name) where entries <> '[]';
+create index if not exists "holdfast_lock_held" on "holdfast_lock" (listed_hour);
 --> statement-breakpoint
 create table if not exists "holdfast_id_counter" (
   name text not null,
