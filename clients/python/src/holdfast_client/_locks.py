@@ -110,11 +110,11 @@ class Lock:
 class _Guard:
     """Acquires the lock again for each block or call, so threads and tasks can share it."""
 
-    def __init__(self, calls: Calls, name: str, ttl_ms: int, wait_timeout_ms: int | None) -> None:
+    def __init__(self, calls: Calls, name: str, ttl_ms: int | None, wait_timeout_ms: int | None) -> None:
         check(
             "lock",
             is_name("name", name),
-            is_count("ttl_ms", ttl_ms, 1, DURATION_MAX_MS),
+            ttl_ms is None or is_count("ttl_ms", ttl_ms, 1, DURATION_MAX_MS),
             wait_timeout_ms is None or is_count("wait_timeout_ms", wait_timeout_ms),
         )
         self._calls = calls

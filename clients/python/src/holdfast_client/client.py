@@ -94,7 +94,9 @@ class Client(_BaseClient):
     next_ids = _blocking(Calls.next_ids)
     decode_id = _blocking(Calls.decode_id)
 
-    def lock(self, name: str, *, ttl_ms: int = 10_000, wait_timeout_ms: int | None = 30_000) -> LockGuard:
+    def lock(
+        self, name: str, *, ttl_ms: int | None = None, wait_timeout_ms: int | None = 30_000
+    ) -> LockGuard:
         """Holds an exclusive lock during a `with` block or a decorated function. It is not reentrant.
 
         A thread renews the lock, also across a restart of the server. Raises LockNotAcquiredError after
@@ -103,7 +105,7 @@ class Client(_BaseClient):
         """
         return LockGuard(self._calls, name, ttl_ms, wait_timeout_ms)
 
-    def elect(self, name: str, *, ttl_ms: int = 10_000) -> LockGuard:
+    def elect(self, name: str, *, ttl_ms: int | None = None) -> LockGuard:
         """Waits until this process is the leader, and leads during the block. Otherwise it is like `lock`.
 
         Stop working when `is_held()` becomes False. TypeScript's `defineLeader` joins the same election.
@@ -134,12 +136,12 @@ class AsyncClient(_BaseClient):
     decode_id = _awaitable(Calls.decode_id)
 
     def lock(
-        self, name: str, *, ttl_ms: int = 10_000, wait_timeout_ms: int | None = 30_000
+        self, name: str, *, ttl_ms: int | None = None, wait_timeout_ms: int | None = 30_000
     ) -> AsyncLockGuard:
         """Like `Client.lock`, for `async with` or an `async def`."""
         return AsyncLockGuard(self._calls, name, ttl_ms, wait_timeout_ms)
 
-    def elect(self, name: str, *, ttl_ms: int = 10_000) -> AsyncLockGuard:
+    def elect(self, name: str, *, ttl_ms: int | None = None) -> AsyncLockGuard:
         """Like `Client.elect`, for `async with` or an `async def`."""
         return self.lock(_election(name), ttl_ms=ttl_ms, wait_timeout_ms=None)
 

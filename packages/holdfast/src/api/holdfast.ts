@@ -170,7 +170,7 @@ export interface Holdfast<Tx> extends AnyHoldfast {
    * @see Leach, "Implementing Stripe-like idempotency keys in Postgres" (2017)
    * @example
    * ```ts
-   * const order = await hf.once({ scope: user.id, idempotencyKey, input }, (tx) => createOrder(tx, input))
+   * const order = await hf.once({ scope: user.id, idempotencyKey: key, input }, (tx) => createOrder(tx, input))
    * ```
    */
   once<T>(
