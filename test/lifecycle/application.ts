@@ -288,7 +288,9 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
     async (id: string, { attempt, transaction, signal }) => {
       for (const step of attempt === 1 ? RECEIPT_STEPS.slice(1) : RECEIPT_STEPS.toReversed())
         await transaction(step, (tx) => note(tx, id, step))
-      await call({ subject: `receipt of ${id}`, step: 'send', fails: 'once' }, signal)
+      await call({ subject: `receipt of ${id}`, step: 'send', fails: 'never' }, signal)
+      // The service cannot fail for it, because a kill repeats an attempt under the same number.
+      if (attempt === 1) throw new Error('the receipt is incomplete')
     },
     { retry: patient, retentionMs },
   )
