@@ -55,6 +55,7 @@ export function defineCron<Tx>(
   const saga: AnySaga = given?.saga ?? {
     name,
     kind: 'saga',
+    isSchedule: true,
     options: { retentionMs, failureRetentionMs },
     isLimited: false,
     code: (s, tick: Date) => s.transaction('run', async (tx) => void (await run(tx, tick)), step),

@@ -24,6 +24,8 @@ export interface AnySaga {
   readonly name: string
   /** What operators call it. */
   readonly kind: 'saga' | 'job'
+  /** Set if it only runs the function of `hf.cron`. */
+  readonly isSchedule?: true
   readonly options: ResolvedSagaOptions
   /** True if the definition has a concurrency or rate limit. */
   readonly isLimited: boolean

@@ -175,14 +175,15 @@ export async function eraseSagas(tx: Transaction, items: readonly Item[]): Promi
     sql`update ${table('saga')} set is_erased = 1 where ${withAncestors(ids)} and ended_at_ms is not null`,
     sql`update ${table('saga')} set input = null, output = null, context = null, reason = ${ERASED_REASON}, cause = null
       where ${among(tx, 'id', ids)} and ${isOwn}`,
-    sql`update ${table('saga_call')} set result = null, error = null, failure = null where ${isOwn}`,
+    sql`update ${table('saga_call')} set result = null, error = null, failure = null, failed_attempts = null where ${isOwn}`,
     sql`update ${table('saga_signal')} set payload = null, refusal = null where ${isOwn}`,
     ...sagas.flatMap(({ id, incarnation, parent_incarnation: parent }) =>
       parent === null
         ? []
         : [
             sql`update ${table('saga_signal')} set payload = null where incarnation = ${Number(parent)} and name = ${endOfChild(Number(incarnation))}`,
-            sql`update ${table('saga_call')} set result = null, error = null, failure = null where incarnation = ${Number(parent)} and kind = 'child' and substr(${id}, length(${id}) - length(step)) = '/' || step`,
+            sql`update ${table('saga_call')} set result = null, error = null, failure = null
+              where incarnation = ${Number(parent)} and kind = 'child' and substr(${id}, length(${id}) - length(step)) = '/' || step`,
           ],
     ),
     sql`update ${table('idempotency_record')} set result = ${ERASED_RESULT} where ${HAS_STEP_RESULT} and ${among(tx, 'id', await barriersOf(tx, ids))}`,

@@ -23,6 +23,7 @@ import {
   attemptOnce,
 } from '../attempts/single-attempt.ts'
 import type { AnySaga } from '../definition.ts'
+import { withFailedAttempt } from '../journal/failed-attempts.ts'
 import { type CallRow, PLAIN_KINDS, STAGE } from '../journal/rows.ts'
 import { never } from './active-calls.ts'
 import { EarlierAttempts } from './earlier-attempts.ts'
@@ -83,6 +84,7 @@ export async function attemptWithRetries<T>(
     if (late !== undefined) return { kind: 'done', value: late.value as T }
     if (signal.aborted) return { kind: 'failed', error: signal.reason, unknown }
     const attempt = row.attempts + 1
+    const beganAtMs = env.nowMs()
     const ended = await attemptInTurn(
       run,
       row,
@@ -99,15 +101,19 @@ export async function attemptWithRetries<T>(
     if (await isSuperseded(run, error)) return never()
     if (earlier.hasSucceeded) continue
     const failures = row.failures + Number(counts)
-    if (signal.aborted || failures >= policy.maxAttempts || isFinal(error, policy))
+    if (signal.aborted || failures >= policy.maxAttempts || isFinal(error, policy)) {
+      noteLastAttempt(run, row, { phase, beganAtMs }, error)
       return { kind: 'failed', error, unknown }
+    }
+    env.onRetry()
     rules.reportRetry(error, counts, attempt)
-    const delayMs = retryDelayMs(error, attempt, policy, env.store.clock)
+    const dueAtMs = Math.ceil(env.nowMs() + retryDelayMs(error, attempt, policy, env.store.clock))
     row = run.put({
       ...row,
       attempts: attempt,
       failures,
-      dueAtMs: Math.ceil(env.nowMs() + delayMs),
+      dueAtMs,
+      failedAttempts: addAttempt(run, row, { phase, beganAtMs, retryAtMs: dueAtMs }, error),
       failure: describeFailure(run, row, phase, error),
       ...rules.failureColumns(row, error, unknown),
     })
@@ -132,6 +138,33 @@ function describeFailure(run: SagaRun, row: CallRow, phase: AttemptPhase, error:
   const sinceMs =
     row.attempts > 0 && row.failure ? JSON.parse(row.failure).sinceMs : Math.floor(run.env.nowMs())
   return JSON.stringify({ ...recordError(error, run.describe(phase, row.step)), phase, sinceMs })
+}
+
+interface AttemptTimes {
+  readonly phase: AttemptPhase
+  readonly beganAtMs: number
+  readonly retryAtMs?: number
+}
+
+function addAttempt(run: SagaRun, row: CallRow, times: AttemptTimes, error: unknown): string {
+  const attempt = { ...times, endedAtMs: run.env.nowMs(), worker: run.env.guard.owner }
+  return withFailedAttempt(row.failedAttempts, attempt, recordError(error))
+}
+
+/** The caller writes the row of a step, with its outcome. The row of a compensation that gives up has no further write. */
+function noteLastAttempt(run: SagaRun, row: CallRow, times: AttemptTimes, error: unknown): void {
+  const noted = {
+    ...(run.calls.get(row.position) ?? row),
+    failedAttempts: addAttempt(run, row, times, error),
+  }
+  if (row.stage === STAGE.begun) run.calls.set(noted)
+  else
+    run.put({
+      ...noted,
+      attempts: row.attempts + 1,
+      dueAtMs: null,
+      failure: describeFailure(run, row, times.phase, error),
+    })
 }
 
 /** Makes one attempt. Returns undefined if the run or the call was stopped while it waited for a connection. */

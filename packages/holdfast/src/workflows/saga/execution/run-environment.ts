@@ -30,6 +30,8 @@ export interface RunEnvironment {
   onOver(ended: SagaEnd | undefined): void
   /** Called if the saga leaves memory without a successful write. Its row might still need to be released. */
   onDropped(): void
+  /** Called when an attempt has failed, and another will follow. */
+  onRetry(): void
   hasFreeSlot(): boolean
   /** Called when the run gives up its slot, and when it takes one again. */
   onIdle(idle: boolean): void

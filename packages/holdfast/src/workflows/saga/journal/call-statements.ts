@@ -5,7 +5,7 @@ import { columns, columnsOf } from './columns.ts'
 import { type CallRow, STAGE } from './rows.ts'
 
 export const CALL = columns(
-  'incarnation position begin_order delivery_order stage kind step input_hash ids_drawn outcome result error failure attempts failures due_at_ms began_at_ms settled_at_ms finished_at_ms caller made_after',
+  'incarnation position begin_order delivery_order stage kind step input_hash ids_drawn outcome result error failure attempts failures due_at_ms began_at_ms settled_at_ms finished_at_ms caller made_after failed_attempts',
 )
 
 export function callValues(incarnation: number, row: CallRow): SqlValue[] {
@@ -31,6 +31,7 @@ export function callValues(incarnation: number, row: CallRow): SqlValue[] {
     row.finishedAtMs,
     row.caller,
     row.madeAfter,
+    row.failedAttempts ?? null,
   ]
 }
 
@@ -49,6 +50,7 @@ export function upsertCallsFrom(store: Store, from: Sql): Sql {
     result = excluded.result, error = excluded.error, attempts = excluded.attempts, failures = excluded.failures, due_at_ms = excluded.due_at_ms,
     failure = excluded.failure, input_hash = excluded.input_hash, settled_at_ms = excluded.settled_at_ms, finished_at_ms = excluded.finished_at_ms,
     begin_order = excluded.begin_order, made_after = excluded.made_after, caller = excluded.caller,
+    failed_attempts = coalesce(excluded.failed_attempts, current.failed_attempts),
     delivery_order = ${store.dialect.greatest}(current.delivery_order, excluded.delivery_order)
     where (current.stage, current.attempts, current.delivery_order) < (excluded.stage, excluded.attempts, excluded.delivery_order)`
 }
@@ -102,6 +104,7 @@ interface StoredCall {
   readonly result: string | null
   readonly error: string | null
   readonly failure: string | null
+  readonly failed_attempts: string | null
   readonly attempts: unknown
   readonly failures: unknown
   readonly due_at_ms: unknown
@@ -145,6 +148,7 @@ export async function readCalls(
       result: row.result,
       error: row.error,
       ...(row.failure !== null && { failure: row.failure }),
+      ...(row.failed_attempts !== null && { failedAttempts: row.failed_attempts }),
       attempts: Number(row.attempts),
       failures: Number(row.failures),
       dueAtMs: numberOrNull(row.due_at_ms),

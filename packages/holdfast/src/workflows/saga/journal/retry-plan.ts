@@ -85,7 +85,11 @@ export function planRetry(saga: JournalTree, { from, corrected, hasDrawnInput }:
   if (seeds !== undefined) kept.push(seeds)
   // The row remembers the job's first identity, so its key stays, as its transactions do.
   if (saga.isJob && kept.length === 0 && !saga.waitsForCode)
-    kept.push({ ...begunJobRow(calls[0]?.beganAtMs ?? 0), caller: calls[0]?.caller ?? null })
+    kept.push({
+      ...begunJobRow(calls[0]?.beganAtMs ?? 0),
+      caller: calls[0]?.caller ?? null,
+      failedAttempts: calls[0]?.failedAttempts,
+    })
   // A confirmed reservation cannot be cancelled, so the saga stays past its point of no return.
   if (kept.some(({ stage }) => stage === STAGE.confirmed))
     kept.push(markerRow('confirm', null, 0, saga.calls[0]?.beganAtMs ?? 0))

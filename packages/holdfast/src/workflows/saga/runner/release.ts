@@ -5,6 +5,7 @@ import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import { markUnknown } from '../journal/call-statements.ts'
 import { columns } from '../journal/columns.ts'
+import { recordInterruptions } from '../journal/failed-attempts.ts'
 import { type Holder, leaseOf, RUNNERS, selectHeldSagas } from '../journal/holders.ts'
 import { setWoken, wakeRunner } from '../journal/wake-runners.ts'
 
@@ -128,6 +129,10 @@ export async function release(
       await markUnknown(
         tx,
         open.map((row) => Number(row.incarnation)),
+      )
+      await recordInterruptions(
+        tx,
+        open.map(({ id }) => id),
       )
       await tx.execute(
         sql`update ${table('saga')} as s set held_epoch = null, epoch = epoch + 1, ${setWoken(store)}, mismatched_at_ms = null${countOf(store, after)}
