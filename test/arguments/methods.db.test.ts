@@ -349,7 +349,7 @@ const SUBJECTS: readonly Subject[] = [
     open: () => createAdmin(hf),
     rows: {
       ...Object.fromEntries(
-        'database now delivery gaveUp sagaGroups workers schedules history blockers fences twoPhase replicas'
+        'database now delivery gaveUp sagaGroups workers kinds schedules blockers fences twoPhase replicas'
           .split(' ')
           .map((name) => [name, NOTHING]),
       ),
@@ -359,6 +359,7 @@ const SUBJECTS: readonly Subject[] = [
       locks: [may('n', 'a text')],
       messages: [required({ filter: { state: 'waiting' } })],
       events: [required({ key: 'k' })],
+      history: [options()],
       deadLetters: [options()],
       sagas: [options()],
       conflicts: [options()],

@@ -15,6 +15,7 @@ export const ACTIONS: Record<ActionName, Act> = {
       if (kind === 'sagas') await actOnSagas(production, { action: 'sagas.retry', filter: { name, cause } })
     await retryOne(production, dice)
   },
+  'sagas.run': onSaga('sagas.run'),
   'sagas.skip': onSaga('sagas.skip'),
   'sagas.compensate': onSaga('sagas.compensate'),
   'sagas.cancel': onSaga('sagas.cancel'),
@@ -118,7 +119,9 @@ export async function retryOne(production: Production, dice: Dice, given?: Order
   const saga = await (given ? admin.saga(given.order.id) : pickSaga(production, dice, 'sagas.retry'))
   const record = saga && ledger.orderOf(saga.id)
   if (!saga || !record) return
-  const step = dice.pick(saga.timeline.filter(({ step }) => step !== ''))?.step
+  const step = dice.pick(
+    saga.timeline.filter(({ kind }) => kind !== 'compensate' && kind !== 'confirm'),
+  )?.step
   const from = saga.cause !== null && dice.chance(0.6) ? undefined : step
   const request = { action: 'sagas.retry', filter: { ids: [saga.id] }, from } as const
   const { repeats = [] } = (await admin.run(request, { ...OPERATOR, dryRun: true })).skipped[0] ?? {}

@@ -7,6 +7,7 @@ import type { Log } from '../core/diagnostics/log.ts'
 import { isPermanent } from '../core/errors/errors.ts'
 import { orAbort } from '../core/time/abort.ts'
 import type { Broker } from '../messaging/broker/broker.ts'
+import { consumerScope } from '../messaging/dead-letters/source.ts'
 import { type Consumer, createConsumer } from '../messaging/inbox/consumer.ts'
 import { repartition } from '../messaging/inbox/parked-rows.ts'
 import { createRelay } from '../messaging/outbox/relay/relay.ts'
@@ -62,6 +63,13 @@ export class MessageParts {
     return [...this.#running].flatMap(([name, { part }]) =>
       name.startsWith('relay') ? [] : [part as Consumer],
     )
+  }
+
+  get consumersWithScopes(): { readonly scope: string; readonly part: Consumer }[] {
+    return this.#options.consumers.flatMap((consumer) => {
+      const running = this.#running.get(partNameOf(consumer))
+      return running === undefined ? [] : { scope: consumerScope(consumer), part: running.part as Consumer }
+    })
   }
 
   /** Runs until the worker stops. The worker stops the parts. */

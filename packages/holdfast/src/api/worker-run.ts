@@ -1,5 +1,5 @@
 import type * as v from 'valibot'
-import { HISTORY_INTERVAL_MS, historyCounts, recordHistory, type WorkCounts } from '../admin/api/history.ts'
+import { HistoryWriter, MINUTE_MS, type WorkTotals } from '../admin/api/history.ts'
 import { createCleanup } from '../admin/tables/cleanup.ts'
 import { withInfoAsDebug } from '../core/diagnostics/log.ts'
 import { isHoldfastError, isPermanent } from '../core/errors/errors.ts'
@@ -15,6 +15,7 @@ import { every } from '../primitives/worker/every.ts'
 import { type GroupHealth, healthOfParts } from '../primitives/worker/group.ts'
 import { runTogether } from '../primitives/worker/run-together.ts'
 import { requireSchema } from '../store/transaction/schema-check.ts'
+import { scopeOf } from '../workflows/saga/journal/rows.ts'
 import { createBarrierCleanup } from '../workflows/saga/runner/retention.ts'
 import { SagaRunner } from '../workflows/saga/runner/runner.ts'
 import { hasDueWork, mayStayIdle, scopesOf } from './due-work.ts'
@@ -40,8 +41,7 @@ export class WorkerRun {
   readonly #main: Background
   readonly #parts = new Map<string, Background>()
   readonly #sagas: SagaRunner | undefined
-  /** The totals of each part that the history already has. */
-  readonly #counted = new WeakMap<Background, WorkCounts>()
+  readonly #history: HistoryWriter
   /** True if a drain has found nothing to do, and has started no part. */
   #staysIdle = false
   /** A drain looks for work after its first batch of cleanup, so that an idle drain needs only one connection. */
@@ -62,6 +62,7 @@ export class WorkerRun {
     this.#owner = owner
     this.#all = all
     this.#options = options
+    this.#history = new HistoryWriter(store, () => this.#totals())
     this.#queue = createQueue(store, { ...options.queue, ...quick, use: isDrain ? 'drain' : 'worker', log })
     const { owner: label, ttlMs, relay } = options
     this.#messages = new MessageParts({
@@ -90,7 +91,7 @@ export class WorkerRun {
       intervalMs: options.queue.sweepIntervalMs,
       isDelayed: isDrain,
     }
-    const history = { name: 'record the history', intervalMs: HISTORY_INTERVAL_MS, isDelayed: true }
+    const history = { name: 'record the history', intervalMs: MINUTE_MS, isDelayed: true, isAligned: true }
     this.#main = background(
       { name: 'worker', clock: store.clock, log, drainTimeoutMs: 1_000 },
       async (life) => {
@@ -113,7 +114,7 @@ export class WorkerRun {
           (inner) => every(inner, cleanup, this.#createCleanup()),
           (inner) =>
             every(inner, history, (signal) =>
-              requireSchema(store, { signal }).then(() => this.#recordHistory(signal)),
+              requireSchema(store, { signal }).then(() => this.#history.closeMinute(signal)),
             ),
         )
       },
@@ -147,6 +148,7 @@ export class WorkerRun {
       // The relays stop last, because the other parts publish.
       await Promise.all(named(true).map((relay) => relay.stop(limits)))
       await this.#queue.close()
+      if (!this.isDrain && this.#history.hasUnwritten) await this.#flushHistory()
     })()
     this.stopped ??= stopping
     return stopping
@@ -173,7 +175,7 @@ export class WorkerRun {
     if (isIdle && !isClean && !timeout.aborted)
       await this.#tolerate(orAbort(cleanUpFor(timeoutMs), late), late)
     const last = isIdle ? late : AbortSignal.timeout(HISTORY_TIMEOUT_MS)
-    if (this.stopped === undefined) await this.#tolerate(this.#recordHistory(last), last)
+    if (this.stopped === undefined) await this.#tolerate(this.#history.flush(last), last)
     if (isIdle && this.isDrain)
       await this.#tolerate(
         orAbort(recordDrain(this.#owner.store, scopesOf(this.#owner, this.#all)), last),
@@ -233,23 +235,24 @@ export class WorkerRun {
     return before === progress() ? before : undefined
   }
 
-  #recordHistory(signal: AbortSignal): Promise<void> {
-    const counts = historyCounts(this.#owner.store)
-    const add = (part: Background, totals: WorkCounts): void => {
-      const { handled = 0, failed = 0 } = this.#counted.get(part) ?? {}
-      counts.handled += totals.handled - handled
-      counts.failed += totals.failed - failed
-      this.#counted.set(part, totals)
-    }
-    for (const consumer of this.#messages.consumers) {
-      const { handled, retries, deadLetters } = consumer.stats()
-      add(consumer, { handled, failed: retries + deadLetters })
-    }
-    if (this.#sagas !== undefined) {
-      const { completed, failed, stuck } = this.#sagas.stats()
-      add(this.#sagas, { handled: completed, failed: failed + stuck })
-    }
-    return recordHistory(this.#owner.store, signal)
+  /** A stop must not fail, or wait for long, because of a chart. */
+  async #flushHistory(): Promise<void> {
+    const signal = AbortSignal.timeout(HISTORY_TIMEOUT_MS)
+    await orAbort(this.#history.flush(signal), signal).catch((error: unknown) =>
+      this.#owner.log.debug('could not record the history of the last minute', { error }),
+    )
+  }
+
+  #totals(): WorkTotals[] {
+    const consumers = this.#messages.consumersWithScopes.map(({ scope, part }) => {
+      const { handled, retries, deadLetters } = part.stats()
+      return { part, scope, handled, failed: retries + deadLetters }
+    })
+    const kinds = [...(this.#sagas?.countsByKind ?? [])]
+    return [
+      ...consumers,
+      ...kinds.map(([name, counts]) => ({ part: counts, scope: scopeOf(name), ...counts })),
+    ]
   }
 
   #createCleanup(): (signal: AbortSignal) => Promise<'more' | undefined> {

@@ -4,6 +4,7 @@ import { doctorCommand } from './commands/doctor.ts'
 import { eraseCommand } from './commands/erase.ts'
 import { fenceCommands } from './commands/fences.ts'
 import { idCommands } from './commands/id.ts'
+import { jobCommands } from './commands/jobs.ts'
 import { lockCommands } from './commands/locks.ts'
 import { messageCommands } from './commands/messages.ts'
 import { migrateCommand } from './commands/migrate.ts'
@@ -44,6 +45,7 @@ export const commandSections: CommandSections = {
     ...workCommands,
     ...messageCommands,
     ...deadLetterCommands,
+    ...jobCommands,
     ...sagaCommands,
     ...twoPhaseCommands,
     ...lockCommands,
@@ -58,10 +60,11 @@ export const commandSections: CommandSections = {
 /** The summaries of the words that only group subcommands. */
 export const GROUP_SUMMARIES: Readonly<Record<string, string>> = {
   'dead-letters': 'inspect, retry and purge messages that failed permanently',
-  workers: 'list, pause and resume consumers and kinds of sagas',
+  workers: 'list, pause and resume consumers, jobs and sagas',
   consumers: 'rename and remove consumers',
   sessions: 'find and end database sessions that block others',
   messages: 'inspect waiting messages, and unblock their keys',
+  jobs: 'inspect, run, retry and cancel jobs',
   sagas: 'inspect, signal, cancel and repair sagas',
   'two-phase': 'inspect and recover two-phase transactions',
   locks: 'inspect and release locks',

@@ -8,6 +8,7 @@ import { printStatus } from '../../src/cli/status/print-status.ts'
 const exactly = (value: number) => ({ value, isCapped: false })
 
 const quiet: Status = {
+  kinds: [],
   lags: [],
   outboxes: [],
   queueGroups: [],
@@ -22,7 +23,42 @@ const quiet: Status = {
   unattended: [],
   sagas: undefined,
 }
+const kind = {
+  formerNames: [],
+  topic: null,
+  processes: 1,
+  pausedBy: null,
+  limits: {},
+  recent: { handled: [], failed: [] },
+}
 const busy: Status = {
+  kinds: [
+    {
+      ...kind,
+      id: 'inbox/kitchen/orders',
+      type: 'consumer',
+      name: 'kitchen',
+      topic: 'orders',
+      counts: { queued: exactly(3) },
+    },
+    {
+      ...kind,
+      id: 'saga/mail',
+      type: 'job',
+      name: 'mail',
+      processes: 0,
+      limits: { concurrencyPerWorker: 10, rate: { limit: 5, perMs: 1_000 } },
+      counts: { queued: exactly(2), completed: { value: 10_000, isCapped: true } },
+      recent: { handled: [100, 20], failed: [0, 3] },
+    },
+    {
+      ...kind,
+      id: 'saga/trip',
+      type: 'saga',
+      name: 'trip',
+      counts: { queued: exactly(5), stuck: exactly(1) },
+    },
+  ],
   lags: [
     {
       kind: 'saga',
@@ -60,7 +96,7 @@ const busy: Status = {
   gaveUp: [
     {
       kind: 'dead-letters',
-      isJob: false,
+      type: null,
       name: 'order.placed',
       cause: '3fa2c19b70',
       reason: 'too large',
@@ -97,7 +133,7 @@ const busy: Status = {
     oldestAgeMs: 90_000,
     unheld: 2,
     overdue: 1,
-    withoutWorker: [],
+    withoutWorker: ['mail', 'trip'],
     stepMs: { p50: 4, p95: 20 },
     stuckSagas: [],
   },
@@ -120,16 +156,23 @@ LAG: work of saga "trip" has waited for 65 s
   details: holdfast sagas show t1
 
 WARNING: 1 message waits; read it
-WARNING: sagas that no worker runs: 2
-WARNING: sagas that are due but not running: 1; check that a worker knows these sagas and has free capacity
+WARNING: no worker runs the job "mail": start a worker that has it in its list
+WARNING: the saga "trip" has work that is overdue; check that its workers have free capacity
+
+work                     queued  stuck  completed   lag  workers
+consumer kitchen/orders       3      -          -     -        1
+job mail                      2      -     10000+     -        0
+saga trip                     5      1          -  65 s        1
+
+work                     last 30 min         limits
+consumer kitchen/orders  -                   -
+job mail                 120 done, 3 failed  10 per worker, 5 per 1.0 s
+saga trip                -                   -
 
 outbox   backlog  lag   failing  later
 default  12       61 s  1        2
 
 published 12.5/s, sent 10/s, over 2.0 s
-
-queue topic   group    backlog  lag
-order.placed  kitchen  3        5.0 s
 
 retried by     messages  attempts at most
 inbox/kitchen  1         4
@@ -139,8 +182,7 @@ default        1               4.0 s
 
 prepared transactions: 2, the oldest for 61 s
 
-sagas: 7 in flight, 1 stuck, the oldest is 90 s old
-  a step takes 4 ms (95th percentile: 20 ms)
+a step of a saga takes 4 ms (95th percentile: 20 ms)
 
 lease scope     holder  names     epoch   left
 outbox/default  host-1  4 leases  1 to 4  3.0 s`)
@@ -154,7 +196,7 @@ outbox/default  host-1  4 leases  1 to 4  3.0 s`)
     [busy, { maxLagMs: 60_000, maxDead: undefined, maxStuck: 4 }, ['saga "trip" lags by 65 s']],
     [busy, { maxLagMs: 70_000, maxDead: 2, maxStuck: undefined }, []],
     [busy, { maxLagMs: undefined, maxDead: 1, maxStuck: undefined }, ['2 gave up, and the limit is 1']],
-    [busy, { maxLagMs: undefined, maxDead: undefined, maxStuck: 3 }, ['sagas: 1 stuck, 3 without a worker']],
+    [busy, { maxLagMs: undefined, maxDead: undefined, maxStuck: 3 }, ['work: 1 stuck, 3 without a worker']],
     [quiet, { maxLagMs: 0, maxDead: 0, maxStuck: 0 }, []],
   ])('reports a bound only if it is exceeded', (status, bounds, problems) => {
     expect(exceededLimits(status, bounds)).toEqual(problems)

@@ -10,6 +10,7 @@ import {
   parseActor,
   parseAddress,
   parseEventQuery,
+  parseHistoryQuery,
   parsePlan,
   parseQuery,
   parseRequest,
@@ -26,6 +27,7 @@ import { listDeadLetters, showDeadLetter } from './queries/dead-letters.ts'
 import { findEvents } from './queries/events.ts'
 import { find } from './queries/find.ts'
 import { readGaveUp } from './queries/gave-up.ts'
+import { readKinds } from './queries/kinds.ts'
 import { readLocksAndLeases } from './queries/locks.ts'
 import { listMessages, showMessage } from './queries/messages.ts'
 import { readDelivery, readNow } from './queries/now.ts'
@@ -63,8 +65,9 @@ export function adminOf(store: Store, options: ResolvedAdmin): Admin {
     sagas: async (query) => read(readSagaPage, ...parseQuery('admin.sagas', SAGAS, query)),
     saga: async (id) => read(readSagaDetails, parseTextInput('admin.saga', id)),
     workers: () => read(readWorkers),
+    kinds: () => read(readKinds),
     schedules: async (query) => read(listSchedules, parseScheduleQuery(query)),
-    history: () => read(readHistory),
+    history: async (query) => read(readHistory, parseHistoryQuery(query)),
     blockers: async () => (await read(listBlockers)) ?? [],
     fences: () => read((reader) => listFences(reader.store, 100)),
     locks: async (name) =>

@@ -1,73 +1,192 @@
 /**
- * The throughput, the failures and the lag of the last 24 hours. Each process adds its counts to the row of the
- * current minute. The rows form a ring, so nothing has to be deleted.
+ * The throughput, the failures and the lag of the last 24 hours. Workers count in memory, and add their counts to the
+ * rows of a minute with one statement. A row belongs to one kind of work, whose `WorkerView.id` is its `scope`.
+ *
+ * A kind has a row only for the minutes in which it had work. The row of the scope `ALL` is written in any case, and so
+ * tells an idle minute from one without a worker.
  */
+import { isHoldfastError } from '../../core/errors/errors.ts'
 import { partitionNumbers } from '../../messaging/queue/retention.ts'
-import { sql } from '../../store/sql/sql.ts'
+import type { Expiry } from '../../primitives/worker/expiry.ts'
+import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
-import type { History } from './model.ts'
+import { inIndex } from '../../workflows/saga/journal/tables.ts'
+import type { History, HistoryQuery, KindView } from './model.ts'
 import type { BoundedReader } from './paging/reader.ts'
 
-export const HISTORY_INTERVAL_MS = 60_000
-const MINUTES = sql.raw('1440')
-const MINUTE_MS = sql.raw(String(HISTORY_INTERVAL_MS))
+export const MINUTE_MS = 60_000
+const KEPT_MS = 1_440 * MINUTE_MS
+const RECENT_MINUTES = 30
+const ALL = ''
 /** The tables without an index on the time are sampled. */
 const SAMPLE = sql.raw('1000')
 
-export interface WorkCounts {
-  handled: number
-  failed: number
+export const historyExpiry: Expiry = {
+  table: 'history',
+  key: 'scope, at_ms',
+  order: 'at_ms',
+  afterMs: KEPT_MS,
 }
 
-const unwritten = new WeakMap<Store, WorkCounts & { writeFromMs: number }>()
-
-/** The counts that the next write adds. All workers of a process share them. */
-export function historyCounts(store: Store): WorkCounts & { writeFromMs: number } {
-  const counts = unwritten.get(store) ?? { handled: 0, failed: 0, writeFromMs: 0 }
-  unwritten.set(store, counts)
-  return counts
+interface WorkCounts {
+  readonly handled: number
+  readonly failed: number
 }
 
-/** Writes the counts and the current lag, unless this process has done so within the last minute. */
-export async function recordHistory(store: Store, signal: AbortSignal): Promise<void> {
-  const counts = historyCounts(store)
-  const { handled, failed, writeFromMs } = counts
-  const { table, dialect, clock } = store
-  if (clock.monotonic() < writeFromMs) return
-  Object.assign(counts, {
-    handled: 0,
-    failed: 0,
-    writeFromMs: clock.monotonic() + HISTORY_INTERVAL_MS - 1_000,
-  })
-  const oldest = sql`select min(at_ms) from (
-    select (select appended_at_ms from ${table('queue_pending')} where group_id = g.id and partition_no = p.number order by log_offset limit 1) as at_ms
+/** The totals of one part of a worker since its start. `part` is the same object for as long as they only grow. */
+export interface WorkTotals extends WorkCounts {
+  readonly part: object
+  readonly scope: string
+}
+
+/** When each store last had a write from this process, on the monotonic clock. */
+const lastWrites = new WeakMap<Store, number>()
+
+/** Writes the history of one worker. */
+export class HistoryWriter {
+  readonly #store: Store
+  readonly #readTotals: () => readonly WorkTotals[]
+  readonly #written = new WeakMap<object, WorkCounts>()
+
+  constructor(store: Store, readTotals: () => readonly WorkTotals[]) {
+    this.#store = store
+    this.#readTotals = readTotals
+  }
+
+  get hasUnwritten(): boolean {
+    return this.#unwritten().length > 0
+  }
+
+  /** Call it on the minute. Looking back by half a minute finds the ended minute, also if the store's clock differs. */
+  closeMinute(signal: AbortSignal): Promise<void> {
+    return this.#write(MINUTE_MS / 2, MINUTE_MS / 2, signal)
+  }
+
+  /** Adds to the current minute. A worker that ends cannot wait for the next. */
+  flush(signal: AbortSignal): Promise<void> {
+    return this.#write(0, MINUTE_MS, signal)
+  }
+
+  /** Without new counts, writes nothing within `quietMs` after another write of this process. */
+  async #write(agoMs: number, quietMs: number, signal: AbortSignal): Promise<void> {
+    const store = this.#store
+    const added = this.#unwritten()
+    const nowMs = store.clock.monotonic()
+    if (added.length === 0 && nowMs < (lastWrites.get(store) ?? -Infinity) + quietMs) return
+    lastWrites.set(store, nowMs)
+    this.#markWritten(added, 1)
+    try {
+      await store.autocommit(addToHistory(store, added, agoMs), { signal })
+    } catch (error) {
+      if (isHoldfastError(error) && error.outcome === 'not-applied') this.#markWritten(added, -1)
+      throw error
+    }
+  }
+
+  #unwritten(): WorkTotals[] {
+    return this.#readTotals()
+      .map((totals) => {
+        const { handled = 0, failed = 0 } = this.#written.get(totals.part) ?? {}
+        return { ...totals, handled: totals.handled - handled, failed: totals.failed - failed }
+      })
+      .filter(({ handled, failed }) => handled + failed > 0)
+  }
+
+  #markWritten(added: readonly WorkTotals[], sign: 1 | -1): void {
+    for (const counts of added) {
+      const { handled = 0, failed = 0 } = this.#written.get(counts.part) ?? {}
+      this.#written.set(counts.part, {
+        handled: handled + sign * counts.handled,
+        failed: failed + sign * counts.failed,
+      })
+    }
+  }
+}
+
+const COUNTS = [
+  { name: 'scope', type: 'text' },
+  { name: 'handled', type: 'integer' },
+  { name: 'failed', type: 'integer' },
+] as const
+
+/** All processes lock the rows in the order of their scopes, so they cannot deadlock. */
+function addToHistory(store: Store, added: readonly WorkTotals[], agoMs: number): Sql {
+  const { table, dialect } = store
+  const [minute, now] = [sql.raw(String(MINUTE_MS)), sql`(select now_ms from clock)`]
+  const rows = [[ALL, 0, 0], ...added.map(({ scope, handled, failed }) => [scope, handled, failed])]
+  return sql`insert into ${table('history')} as h (at_ms, scope, handled, failed, longest_wait)
+    with clock as materialized (select ${dialect.nowMs} as now_ms), samples as materialized (
+      select g.scope, g.handled, g.failed, cast(null as bigint) as since_ms from ${dialect.rowsAs('g', COUNTS, rows)}
+      union all select scope, 0, 0, since_ms from (${selectWaiting(store, now)}) as waiting where since_ms is not null)
+    select (${now} - ${sql.raw(String(agoMs))}) / ${minute} * ${minute}, scope, sum(handled), sum(failed),
+      ${dialect.greatest}(0, coalesce(${now} - min(since_ms), 0))
+    from (select * from samples where scope <> '' union all select '', handled, failed, since_ms from samples) as counted
+    where true group by scope order by scope
+    on conflict (scope, at_ms) do update set handled = h.handled + excluded.handled, failed = h.failed + excluded.failed,
+      longest_wait = ${dialect.greatest}(h.longest_wait, excluded.longest_wait)`
+}
+
+/** Selects since when work is due, with its scope. Messages in an outbox belong to no kind. */
+function selectWaiting(store: Store, now: Sql): Sql {
+  const { table } = store
+  return sql`select 'inbox/' || g.group_name || '/' || g.topic as scope,
+      (select appended_at_ms from ${table('queue_pending')} where group_id = g.id and partition_no = p.number order by log_offset limit 1) as since_ms
       from (select * from ${table('queue_group')} limit ${SAMPLE}) as g cross join ${partitionNumbers(store)}
-    union all select * from (select coalesce(ready_at_ms, published_at_ms) from ${table('outbox')} limit ${SAMPLE}) as ready
-    union all select * from (select published_at_ms from ${table('outbox_parked')} limit ${SAMPLE}) as blocked
-    union all select * from (select parked_at_ms from ${table('inbox_parked')} limit ${SAMPLE}) as parked) as waiting`
-  const earlier = (column: string) =>
-    sql.raw(`case when h.minute_no = excluded.minute_no then h.${column} else 0 end`)
-  await store.autocommit(
-    sql`insert into ${table('history')} as h (slot, minute_no, handled, failed, longest_wait)
-      select now_ms / ${MINUTE_MS} % ${MINUTES}, now_ms / ${MINUTE_MS}, cast(${handled} as bigint), cast(${failed} as bigint),
-        ${dialect.greatest}(0, now_ms - coalesce((${oldest}), now_ms))
-      from (select ${dialect.nowMs} as now_ms) as clock where true
-      on conflict (slot) do update set minute_no = excluded.minute_no, longest_wait = excluded.longest_wait,
-        handled = excluded.handled + ${earlier('handled')}, failed = excluded.failed + ${earlier('failed')}`,
-    { signal },
+    union all select 'saga/' || r.name, (select poll_at_ms from ${table('saga')} as s
+        where s.name = r.name and ${inIndex('poll')} and poll_at_ms between 1 and ${now} order by poll_at_ms limit 1)
+      from (select name from ${table('saga_runner')} where owner = '' limit ${SAMPLE}) as r
+    union all select * from (select scope || '/' || topic, parked_at_ms from ${table('inbox_parked')} limit ${SAMPLE}) as parked
+    union all select '', at_ms from (select coalesce(ready_at_ms, published_at_ms) as at_ms from ${table('outbox')} limit ${SAMPLE}) as ready
+    union all select '', published_at_ms from (select published_at_ms from ${table('outbox_parked')} limit ${SAMPLE}) as blocked`
+}
+
+type HistoryRow = Record<'at_ms' | 'handled' | 'failed' | 'longest_wait', unknown> & {
+  readonly scope: string
+}
+
+function readRows(
+  { store, nowMs }: BoundedReader,
+  scopes: readonly string[],
+  fromMs: number,
+): Promise<HistoryRow[]> {
+  return store.read(
+    sql`select scope, at_ms, handled, failed, longest_wait from ${store.table('history')}
+      where ${store.dialect.isOneOf(sql`scope`, 'text', scopes)} and at_ms between ${fromMs} and ${nowMs}`,
   )
 }
 
-export async function readHistory({ store, nowMs }: BoundedReader): Promise<History> {
-  const rows = await store.read<Record<'minute_no' | 'handled' | 'failed' | 'longest_wait', unknown>>(
-    sql`select minute_no, handled, failed, longest_wait from ${store.table('history')}
-      where minute_no - ${Math.floor(nowMs / HISTORY_INTERVAL_MS)} between 1 - ${MINUTES} and 0 order by minute_no`,
-  )
-  const minutes = rows.map((row) => ({
-    atMs: Number(row.minute_no) * HISTORY_INTERVAL_MS,
-    handled: Number(row.handled),
-    failed: Number(row.failed),
-    lagMs: Number(row.longest_wait),
-  }))
+export async function readHistory(reader: BoundedReader, { id = ALL }: HistoryQuery): Promise<History> {
+  const { nowMs } = reader
+  const rows = await readRows(reader, [ALL, id], nowMs - KEPT_MS)
+  const byTime = (scope: string) =>
+    new Map(rows.filter((row) => row.scope === scope).map((row) => [Number(row.at_ms), row]))
+  const [recorded, own] = [byTime(ALL), byTime(id)]
+  const lastMs = Math.max(nowMs - MINUTE_MS, ...recorded.keys())
+  const minutes: History['minutes'][number][] = []
+  for (let atMs = Math.min(...recorded.keys()); atMs <= lastMs; atMs += MINUTE_MS) {
+    const { handled = 0, failed = 0, longest_wait = 0 } = own.get(atMs) ?? {}
+    const lagMs = recorded.has(atMs) ? Number(longest_wait) : null
+    minutes.push({ atMs, handled: Number(handled), failed: Number(failed), lagMs })
+  }
   return { minutes, nowMs }
+}
+
+/** Returns a function that looks up the last minutes of one of these scopes. The current minute counts once it has a row. */
+export async function readRecent(
+  reader: BoundedReader,
+  scopes: readonly string[],
+): Promise<(scope: string) => KindView['recent']> {
+  const currentMs = reader.nowMs - (reader.nowMs % MINUTE_MS)
+  const rows = await readRows(reader, [ALL, ...scopes], currentMs - RECENT_MINUTES * MINUTE_MS)
+  const found = new Map(rows.map((row) => [`${row.at_ms} ${row.scope}`, row]))
+  const lastMs = found.has(`${currentMs} ${ALL}`) ? currentMs : currentMs - MINUTE_MS
+  const times = Array.from(
+    { length: RECENT_MINUTES },
+    (_, i) => lastMs - (RECENT_MINUTES - 1 - i) * MINUTE_MS,
+  )
+  return (scope) => {
+    const series = (field: keyof WorkCounts) =>
+      times.map((atMs) => Number(found.get(`${atMs} ${scope}`)?.[field] ?? 0))
+    return { handled: series('handled'), failed: series('failed') }
+  }
 }

@@ -55,6 +55,11 @@ export const CONFLICTS: EntriesOf<ConflictSelection> = { collection: field, key:
 export const SAGAS: EntriesOf<SagaSelection> = {
   ids,
   name: field,
+  types: v.optional(
+    valueThat('a list of one or more of job, saga and schedule', (list) =>
+      v.is(v.pipe(v.array(v.picklist(['job', 'saga', 'schedule'])), v.minLength(1)), list),
+    ),
+  ),
   key: field,
   cause: field,
   state: v.optional(oneOf(...SAGA_STATES)),
@@ -99,6 +104,10 @@ const EventQuery = v.object({
 export function parseScheduleQuery(query: unknown) {
   const schema = v.object({ kind: field, after: field, limit: v.optional(count(1, 1_000), 1_000) })
   return resolveOptions('admin.schedules', schema, query)
+}
+
+export function parseHistoryQuery(query: unknown) {
+  return resolveOptions('admin.history', v.object({ id: field }), query)
 }
 
 export function parseEventQuery(query: unknown): [key: string, before?: bigint] {
@@ -161,6 +170,7 @@ const ACTION_ENTRIES: Readonly<Record<ActionName, readonly [filter: Entries, oth
     { ...SAGAS, all },
     { step: field, result: anything, acceptRepeats },
   ],
+  'sagas.run': [{ ...SAGAS, all }],
   'sagas.abandon': [{ ...SAGAS, all }],
   'sagas.compensate': [{ ...SAGAS, all }],
   'sagas.cancel': [{ ...SAGAS, all }],

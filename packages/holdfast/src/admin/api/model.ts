@@ -5,7 +5,7 @@ import type { LocksAndLeases } from './model/locks.ts'
 import type { DeliveryOverview, MessageDetails, MessageQuery, WaitingMessage } from './model/messages.ts'
 import type { FoundItems, Now } from './model/overview.ts'
 import type { ConflictDetails, ConflictSelection, ConflictSummary, ReplicaView } from './model/replicas.ts'
-import type { SagaDetailsView, SagaGroup, SagaSelection, SagaSummary } from './model/sagas.ts'
+import type { ListedSaga, SagaDetailsView, SagaGroup, SagaSelection } from './model/sagas.ts'
 import type { TwoPhaseView } from './model/two-phase.ts'
 import type {
   BlockingSession,
@@ -13,6 +13,8 @@ import type {
   FailureGroup,
   FenceView,
   History,
+  HistoryQuery,
+  KindView,
   RetainedEvents,
   ScheduleQuery,
   ScheduleView,
@@ -20,7 +22,7 @@ import type {
 } from './model/work.ts'
 
 export type * from './model/actions.ts'
-export type * from './model/content.ts'
+export type { Content, ContentOrigin, ErrorView, Redact } from './model/content.ts'
 export type * from './model/dead-letters.ts'
 export type { Lag } from './model/lag.ts'
 export type * from './model/lists.ts'
@@ -44,7 +46,7 @@ export interface Admin {
   database(): Promise<DatabaseView>
   /** Returns the overview for the studio's start page. */
   now(): Promise<Now>
-  /** Finds sagas, dead letters, waiting messages and locks by id or key. */
+  /** Finds jobs, sagas, dead letters, waiting messages and locks by id or key. */
   find(text: string): Promise<FoundItems>
 
   /** Returns the backlog of each outbox and consumer group. */
@@ -71,16 +73,18 @@ export interface Admin {
   /** Counts the sagas in groups. */
   sagaGroups(): Promise<Groups<SagaGroup> | null>
   /** Lists sagas, newest first. */
-  sagas(query?: Query<SagaSelection>): Promise<Page<SagaSummary> | null>
+  sagas(query?: Query<SagaSelection>): Promise<Page<ListedSaga> | null>
   /** Returns one saga with its timeline. */
   saga(id: string): Promise<SagaDetailsView | null>
 
   /** Lists the consumers and the kinds of sagas, with their processes. */
   workers(): Promise<readonly WorkerView[] | null>
+  /** Like `workers`, with the counts of each state and the latest throughput. Includes kinds that no worker has ever run. */
+  kinds(): Promise<readonly KindView[] | null>
   /** Lists the schedules with their last and next tick, ordered by name. */
   schedules(query?: ScheduleQuery): Promise<readonly ScheduleView[] | null>
   /** Returns the throughput, failures and lag of the last 24 hours. */
-  history(): Promise<History | null>
+  history(query?: HistoryQuery): Promise<History | null>
   /** Lists the PostgreSQL sessions for whose locks others wait. */
   blockers(): Promise<readonly BlockingSession[]>
   /** Lists the 100 fences with the highest tokens. */

@@ -18,7 +18,7 @@ export const READS = [
   'sagaGroups',
   'sagas',
   'saga',
-  'workers',
+  'kinds',
   'schedules',
   'history',
   'blockers',
@@ -36,10 +36,10 @@ export const LARGE_FRESH_MS = 20_000
 
 /**
  * Returns whether a result contains a count such as "10,000+". Application data cannot cause a false match,
- * because quotes inside JSON strings are escaped.
+ * because quotes inside JSON strings are escaped. The completed work of a kind does not count: most healthy stores have that much.
  */
 export function hasCappedCount(json: string): boolean {
-  return json.includes('"isCapped":true')
+  return /"isCapped":true(?<!"completed":\{"value":\d+,"isCapped":true)/.test(json)
 }
 
 export const ACTIONS = [
@@ -47,6 +47,7 @@ export const ACTIONS = [
   'messages.give-up',
   'dead-letters.retry',
   'dead-letters.purge',
+  'sagas.run',
   'sagas.retry',
   'sagas.skip',
   'sagas.compensate',

@@ -11,6 +11,7 @@ import { windowExpiry } from '../../workflows/saga/runner/rates.ts'
 import { sagaExpiry } from '../../workflows/saga/runner/retention.ts'
 import { abortExpiry } from '../../workflows/two-phase/tables.ts'
 import { auditExpiries } from '../api/actions/audit.ts'
+import { historyExpiry } from '../api/history.ts'
 
 const EXPIRIES = [
   recordExpiry,
@@ -23,6 +24,7 @@ const EXPIRIES = [
   ...replicaExpiries,
   changeSweep,
   ...auditExpiries,
+  historyExpiry,
   messageExpiry,
 ]
 

@@ -105,7 +105,7 @@ function acting(verb: 'retry' | 'give-up', summary: string, done: string): Comma
 
 const findCommand: Command = {
   name: 'find',
-  summary: 'find sagas, messages, handled events and locks by id, key or error',
+  summary: 'find jobs, sagas, messages, handled events and locks by id, key or error',
   positionals: ['TEXT'],
   options: STORE_OPTIONS,
   examples: [{ line: 'holdfast find order-17', does: 'follow one order' }],
@@ -120,7 +120,10 @@ const findCommand: Command = {
           page.next === null || events.length >= 50 ? null : await admin.events({ key, after: page.next })
       }
       const text = [
-        ...found.sagas.flatMap(({ id, name, state, why }) => [`saga ${name}  ${id}  ${state}`, `  ${why}`]),
+        ...found.sagas.flatMap(({ id, type, name, state, why }) => [
+          `${type} ${name}  ${id}  ${state}`,
+          `  ${why}`,
+        ]),
         ...found.deadLetters.flatMap(({ id, topic, reason }) => [
           `dead letter of ${topic}  ${id}`,
           `  ${reason}`,

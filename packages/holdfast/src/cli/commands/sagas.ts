@@ -1,73 +1,19 @@
 import { findSagas } from '../../admin/api/actions/named-sagas.ts'
-import type { ActionRequest } from '../../admin/api/model/actions.ts'
-import { exactReader } from '../../admin/api/paging/reader.ts'
-import { groupSagas } from '../../admin/api/queries/saga-counts.ts'
-import { readSagaDetails } from '../../admin/api/queries/saga-details.ts'
-import { listSagas } from '../../admin/api/queries/sagas.ts'
-import { HoldfastError } from '../../core/errors/errors.ts'
 import { hasUnsafeInteger } from '../../core/text/large-integers.ts'
-import { printable } from '../../core/text/printable.ts'
 import { checkUpgrade } from '../../workflows/saga/admin/check-upgrade.ts'
-import { actorOf } from '../actor.ts'
 import { usageError } from '../cli-error.ts'
-import {
-  type Command,
-  EXIT,
-  hasFlag,
-  type Invocation,
-  listValue,
-  type Report,
-  textValue,
-} from '../command.ts'
-import { printCauses } from '../error-text.ts'
+import { type Command, EXIT, listValue, textValue } from '../command.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
-import {
-  BULK,
-  changeSagas,
-  checkSelectedIds,
-  readBulkFilter,
-  readSagaFilter,
-  SAGA_FILTERS,
-  type SagaCommand,
-} from '../sagas/filters.ts'
-import { printSagaCounts, printSagaList } from '../sagas/list.ts'
+import { bulkOptions } from '../sagas/filters.ts'
 import { loadSagas } from '../sagas/load-module.ts'
-import { printSagaTimeline } from '../sagas/timeline.ts'
+import { actOnOneSaga, bulkCommand, listCommand, purgeSagas, showSaga } from '../sagas/shared-commands.ts'
 import { indentStoredText } from '../terminal-text.ts'
-import { readLimit } from '../whole-number.ts'
-import { describeChange, describeDetails, runAs, withAdmin } from '../with-admin.ts'
+import { runAs, withAdmin } from '../with-admin.ts'
 
-const listCommand: Command = {
-  name: 'sagas list',
-  summary: 'list sagas, stuck ones first, and count them by state',
-  options: {
-    ...STORE_OPTIONS,
-    ...SAGA_FILTERS,
-    limit: { type: 'string', value: 'N', summary: 'show at most N sagas; default 50' },
-  },
-  examples: [
-    { line: 'holdfast sagas list --store sqlite:shop.db', does: 'list the first 50 sagas' },
-    {
-      line: 'holdfast sagas list --state stuck --json',
-      does: 'list the sagas that need an operator, as JSON',
-    },
-  ],
-  run(invocation) {
-    const filter = readSagaFilter(invocation)
-    const limit = readLimit(invocation, 50)
-    return withStore(invocation, async ({ store }) => {
-      const reader = await exactReader(store)
-      const sagas = await listSagas(reader, filter, limit)
-      const { groups } = await groupSagas(reader)
-      const head = printSagaCounts(groups)
-      return {
-        exitCode: EXIT.ok,
-        text: sagas.length === 0 ? [head] : [head, '', ...printSagaList(sagas, reader.nowMs)],
-        data: { sagas, groups },
-      }
-    })
-  },
-}
+const list = listCommand('saga', [
+  { line: 'holdfast sagas list --store sqlite:shop.db', does: 'list the first 50 sagas' },
+  { line: 'holdfast sagas list --state stuck --json', does: 'list the sagas that need an operator, as JSON' },
+])
 
 const showCommand: Command = {
   name: 'sagas show',
@@ -80,15 +26,16 @@ const showCommand: Command = {
       does: 'show steps, attempts, waits and compensations',
     },
   ],
-  run: (invocation) =>
-    withStore(invocation, async ({ store }) => {
-      const sagaId = invocation.positionals[0] as string
-      const saga = await readSagaDetails(await exactReader(store), sagaId)
-      if (saga === null) throw new HoldfastError('SAGA_NOT_FOUND', { sagaId })
-      const text = [...printSagaTimeline(saga), ...(saga.error ? ['', ...printCauses(saga.error)] : [])]
-      return { exitCode: EXIT.ok, text, data: saga }
-    }),
+  run: showSaga,
 }
+
+const run = bulkCommand('saga', {
+  name: 'sagas run',
+  summary: 'end the delay of scheduled sagas',
+  request: () => ({ action: 'sagas.run' }),
+  done: 'ended the delay of',
+  examples: [{ line: 'holdfast sagas run renewal-17', does: 'begin one saga now' }],
+})
 
 const signalCommand: Command = {
   name: 'sagas signal',
@@ -122,7 +69,7 @@ const signalCommand: Command = {
   },
 }
 
-const cancel = bulkCommand({
+const cancel = bulkCommand('saga', {
   name: 'sagas cancel',
   summary: 'stop sagas and compensate their steps, unless they have begun their pivot',
   request: () => ({ action: 'sagas.cancel' }),
@@ -142,7 +89,7 @@ const ACCEPT_REPEAT = {
   summary: 'let this step take effect a second time; needs an id, and can be repeated',
 } as const
 
-const retry = bulkCommand({
+const retry = bulkCommand('saga', {
   name: 'sagas retry',
   summary: 'retry stuck and failed sagas, after you have fixed the cause',
   description: `A saga keeps its id and its signals. If it has a call that is still being retried, that call is tried now.
@@ -229,7 +176,7 @@ const purgeCommand: Command = {
   name: 'sagas purge',
   summary: 'delete sagas that have ended, with their journals',
   positionals: ['ID...?'],
-  options: BULK,
+  options: bulkOptions('saga'),
   examples: [
     { line: 'holdfast sagas purge --older-than 30d --dry-run', does: 'count the matches first' },
     {
@@ -237,15 +184,7 @@ const purgeCommand: Command = {
       does: 'delete only sagas that succeeded',
     },
   ],
-  run(invocation) {
-    const filter = readBulkFilter(invocation)
-    return withAdmin(invocation, async (admin) => {
-      const dryRun = hasFlag(invocation, 'dry-run')
-      const { length: count } = (await changeSagas(invocation, admin, { action: 'sagas.purge' }, filter)).ids
-      const text = describeChange(invocation, 'removed', count, 'saga')
-      return { exitCode: EXIT.ok, text: [text], data: { count, dryRun } }
-    })
-  },
+  run: (invocation) => purgeSagas(invocation, 'saga'),
 }
 
 const checkUpgradeCommand: Command = {
@@ -286,8 +225,9 @@ const checkUpgradeCommand: Command = {
 }
 
 export const sagaCommands: readonly Command[] = [
-  listCommand,
+  list,
   showCommand,
+  run,
   signalCommand,
   cancel,
   retry,
@@ -297,72 +237,6 @@ export const sagaCommands: readonly Command[] = [
   purgeCommand,
   checkUpgradeCommand,
 ]
-
-function actOnOneSaga(invocation: Invocation, request: SagaCommand, done: string): Promise<Report> {
-  const id = invocation.positionals[0] as string
-  const filter = { ids: [id] }
-  return withAdmin(invocation, async (admin, store) => {
-    await checkSelectedIds(store, request.action, filter)
-    const {
-      warnings = [],
-      skipped: [refused],
-    } = await admin.run({ ...request, filter } as ActionRequest, {
-      actor: actorOf(invocation),
-      dryRun: true,
-    })
-    if (refused !== undefined)
-      throw new HoldfastError('SAGA_STATE', { reason: `saga "${id}" ${refused.reason}` })
-    if (hasFlag(invocation, 'dry-run'))
-      return {
-        exitCode: EXIT.ok,
-        text: [...warnings, 'nothing was changed'],
-        data: { id, warnings, dryRun: true },
-      }
-    for (const warning of warnings) invocation.io.err(`${printable(warning)}\n`)
-    const { ids, skipped } = await runAs(invocation, admin, { ...request, filter } as ActionRequest)
-    if (ids.length === 0)
-      throw new HoldfastError('SAGA_STATE', {
-        reason: skipped[0]?.reason ?? `saga "${id}" has changed meanwhile`,
-      })
-    return { exitCode: EXIT.ok, text: [`${id}: ${done}`], data: { id } }
-  })
-}
-
-function bulkCommand({
-  request,
-  done,
-  options,
-  ...about
-}: Pick<Command, 'name' | 'summary' | 'description' | 'examples'> & {
-  readonly options?: Command['options']
-  readonly done: string
-  request(invocation: Invocation): SagaCommand
-}): Command {
-  return {
-    ...about,
-    positionals: ['ID...?'],
-    options: { ...BULK, ...options },
-    run(invocation) {
-      const filter = readBulkFilter(invocation)
-      const dryRun = hasFlag(invocation, 'dry-run')
-      return withAdmin(invocation, async (admin, store) => {
-        await checkSelectedIds(store, request(invocation).action, filter)
-        const report = await changeSagas(invocation, admin, request(invocation), filter)
-        const { ids, skipped, warnings } = report
-        const sample = dryRun && ids.length > 0 ? `: ${ids.slice(0, 20).join(', ')}` : ''
-        const text = [
-          describeChange(invocation, done, ids.length, 'saga') + sample,
-          ...describeDetails(report),
-        ]
-        return {
-          exitCode: skipped.length > 0 ? EXIT.problem : EXIT.ok,
-          text,
-          data: { count: ids.length, ids, dryRun, warnings, ...(skipped.length > 0 && { skipped }) },
-        }
-      })
-    },
-  }
-}
 
 function parseJson(text: string): unknown {
   if (hasUnsafeInteger(text))

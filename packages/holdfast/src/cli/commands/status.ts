@@ -13,7 +13,7 @@ import { wholeNumber } from '../whole-number.ts'
 
 export const statusCommand: Command = {
   name: 'status',
-  summary: 'show what gave up, what waits, and why',
+  summary: 'show how each kind of work is doing, what gave up, and why',
   description: [
     'Changes nothing. Warns about work that no process handles, and about misspelled topics. Ages are',
     "measured on the store's clock.",
@@ -36,7 +36,7 @@ export const statusCommand: Command = {
     'max-stuck': {
       type: 'string',
       value: 'N',
-      summary: 'exit with 1 if more than N sagas are stuck or have no worker',
+      summary: 'exit with 1 if more than N jobs and sagas are stuck or have no worker',
     },
     'max-dead': {
       type: 'string',
@@ -122,7 +122,7 @@ export function exceededLimits(found: Status, { maxLagMs, maxDead, maxStuck }: B
       .map(([subject, ageMs]) => `${subject} lags by ${printAge(ageMs)}`),
     ...(maxDead !== undefined && dead > maxDead ? [`${dead} gave up, and the limit is ${maxDead}`] : []),
     ...(maxStuck !== undefined && stuck + unheld + overdue > maxStuck
-      ? [`sagas: ${stuck} stuck, ${unheld + overdue} without a worker`]
+      ? [`work: ${stuck} stuck, ${unheld + overdue} without a worker`]
       : []),
   ]
 }

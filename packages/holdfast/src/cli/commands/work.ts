@@ -1,5 +1,6 @@
 /** The commands that retry, pause and resume work, and that show what the workers do. */
 
+import { NOUNS } from '../../admin/api/model/kinds.ts'
 import type { ActionReport, ActionRequest, Admin, ConsumerFilter } from '../../admin/api/model.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { printAge } from '../../core/text/print-age.ts'
@@ -18,7 +19,7 @@ const retryCommand: Command = {
   options: {
     ...STORE_OPTIONS,
     cause: { type: 'string', value: 'ID', summary: 'only this cause, as "holdfast status" prints it' },
-    name: { type: 'string', value: 'NAME', summary: 'only this topic, or the sagas of this name' },
+    name: { type: 'string', value: 'NAME', summary: 'only this topic, or the jobs or sagas of this name' },
     all: { type: 'boolean', summary: 'select everything that gave up; required if you pass no filter' },
     'dry-run': DRY_RUN,
   },
@@ -43,7 +44,7 @@ const retryCommand: Command = {
       const sagas = await run({ action: 'sagas.retry', filter: filterBy('name') })
       if (letters === unknown && sagas === unknown)
         throw new HoldfastError('NAME_UNKNOWN', { kind: 'topic or saga', name: String(name) })
-      const counts = { 'dead letter': letters.ids.length, saga: sagas.ids.length }
+      const counts = { 'dead letter': letters.ids.length, [await nounOf(admin, sagas.ids)]: sagas.ids.length }
       const lines = Object.entries(counts).flatMap(([noun, count]) =>
         count === 0 ? [] : describeChange(invocation, 'requested a retry of', count, noun),
       )
@@ -70,6 +71,13 @@ const retryCommand: Command = {
   },
 }
 
+/** Names the retried items after the types of the first 200. */
+async function nounOf(admin: Admin, ids: readonly string[]): Promise<string> {
+  const page = ids.length === 0 ? null : await admin.sagas({ filter: { ids: ids.slice(0, 200) }, limit: 200 })
+  const [only, ...others] = new Set(page?.items.map(({ type }) => NOUNS[type]))
+  return only === undefined || others.length > 0 ? 'item' : only
+}
+
 function pausing(verb: 'pause' | 'resume', summary: string): Command {
   return {
     name: `workers ${verb}`,
@@ -79,7 +87,7 @@ function pausing(verb: 'pause' | 'resume', summary: string): Command {
     examples: [
       {
         line: `holdfast workers ${verb} tickets`,
-        does: `${verb} a consumer group, or the sagas of this name`,
+        does: `${verb} a consumer group, or the jobs or sagas of this name`,
       },
       {
         line: `holdfast workers ${verb} inbox/tickets/orders`,
@@ -203,26 +211,45 @@ function listing<Row>(
 const timeOf = (atMs: number | null | undefined): string =>
   atMs == null ? '-' : `${new Date(atMs).toISOString().slice(0, 16)}Z`
 const LIMIT = { limit: { type: 'string', value: 'N', summary: 'show the latest N; default 30' } } as const
+const HISTORY = {
+  ...LIMIT,
+  name: { type: 'string', value: 'NAME', summary: 'only this job, saga or consumer' },
+} as const
 const SCHEDULE_PAGE = {
   name: { type: 'string', value: 'NAME', summary: 'only those that start this job or saga' },
   after: { type: 'string', value: 'SCHEDULE', summary: 'continue after this schedule' },
   limit: { type: 'string', value: 'N', summary: 'show at most N; default 100' },
 } as const
 
+async function idOfKind(admin: Admin, name: string | undefined): Promise<string | undefined> {
+  if (name === undefined) return undefined
+  const [kind, ...others] = ((await admin.workers()) ?? []).filter(
+    (one) => one.name === name || one.id === name,
+  )
+  if (kind === undefined) throw new HoldfastError('NAME_UNKNOWN', { kind: 'kind of work', name })
+  if (others.length > 0)
+    throw usageError(
+      `"${name}" has several meanings; pass one of ${[kind, ...others].map(({ id }) => id).join(', ')}`,
+    )
+  return kind.id
+}
+
 export const workCommands: readonly Command[] = [
   retryCommand,
   listing(
-    { name: 'workers list', summary: 'list the consumers and the kinds of sagas' },
+    { name: 'workers list', summary: 'list the consumers, and the kinds of jobs and sagas' },
     (admin) => admin.workers(),
     {
-      id: ({ id, name, formerNames }) => (formerNames.length === 0 ? id : `${id} (now ${name})`),
+      id: ({ id, type, name, formerNames }) =>
+        type !== 'consumer' ? name : formerNames.length === 0 ? id : `${id} (now ${name})`,
+      type: ({ type }) => type,
       processes: ({ processes }) => processes,
       state: ({ pausedBy, processes }) =>
         pausedBy === null ? (processes > 0 ? 'running' : 'not running') : `paused by ${pausedBy}`,
     },
   ),
-  pausing('pause', 'stop a consumer or a kind of saga in all processes, after its work in flight'),
-  pausing('resume', 'continue a paused consumer or kind of saga'),
+  pausing('pause', 'stop a consumer, a job or a saga in all processes, after its work in flight'),
+  pausing('resume', 'continue a paused consumer, job or saga'),
   ...consumerCommands,
   listing(
     { name: 'schedules', summary: 'list the schedules with their last and next run', options: SCHEDULE_PAGE },
@@ -269,13 +296,16 @@ export const workCommands: readonly Command[] = [
       ),
   },
   listing(
-    { name: 'history', summary: 'show throughput, failures and lag for each minute', options: LIMIT },
-    async (admin, invocation) => (await admin.history())?.minutes.slice(-readLimit(invocation, 30)),
+    { name: 'history', summary: 'show throughput, failures and lag for each minute', options: HISTORY },
+    async (admin, invocation) => {
+      const id = await idOfKind(admin, textValue(invocation, 'name'))
+      return (await admin.history({ id }))?.minutes.slice(-readLimit(invocation, 30))
+    },
     {
       minute: ({ atMs }) => timeOf(atMs),
       handled: ({ handled }) => handled,
       failed: ({ failed }) => failed,
-      lag: ({ lagMs }) => printAge(lagMs),
+      lag: ({ lagMs }) => (lagMs === null ? '-' : printAge(lagMs)),
     },
   ),
   listing(

@@ -12,27 +12,34 @@ import { hasFlag, type Invocation, type OptionSpec, textValue } from '../command
 import { STORE_OPTIONS } from '../open-store.ts'
 import { runAs } from '../with-admin.ts'
 
-export const SAGA_FILTERS: Readonly<Record<string, OptionSpec>> = {
-  name: { type: 'string', value: 'NAME', summary: 'filter by saga name' },
-  key: { type: 'string', value: 'KEY', summary: 'filter by the key, unique key or debounce key' },
-  state: { type: 'string', value: 'STATE', summary: `filter by state: ${SAGA_STATES.join(', ')}` },
-  cause: {
-    type: 'string',
-    value: 'ID',
-    summary: 'only sagas that gave up with this cause, as "holdfast status" prints it',
-  },
-  'older-than': {
-    type: 'string',
-    value: 'AGE',
-    summary: 'only sagas that started more than AGE ago, such as 90s, 15m, 36h or 7d',
-  },
+/** The group of a command. `holdfast jobs` covers jobs and the runs of schedules, and `holdfast sagas` covers all. */
+export type Noun = 'job' | 'saga'
+
+export function filterOptions(noun: Noun): Readonly<Record<string, OptionSpec>> {
+  return {
+    name: { type: 'string', value: 'NAME', summary: `filter by ${noun} name` },
+    key: { type: 'string', value: 'KEY', summary: 'filter by the key, unique key or debounce key' },
+    state: { type: 'string', value: 'STATE', summary: `filter by state: ${SAGA_STATES.join(', ')}` },
+    cause: {
+      type: 'string',
+      value: 'ID',
+      summary: `only ${noun}s that gave up with this cause, as "holdfast status" prints it`,
+    },
+    'older-than': {
+      type: 'string',
+      value: 'AGE',
+      summary: `only ${noun}s that started more than AGE ago, such as 90s, 15m, 36h or 7d`,
+    },
+  }
 }
 
-export const BULK: Readonly<Record<string, OptionSpec>> = {
-  ...STORE_OPTIONS,
-  ...SAGA_FILTERS,
-  all: { type: 'boolean', summary: 'select all eligible sagas; required if you pass no id or filter' },
-  'dry-run': { type: 'boolean', summary: 'report the selection, and change nothing' },
+export function bulkOptions(noun: Noun): Readonly<Record<string, OptionSpec>> {
+  return {
+    ...STORE_OPTIONS,
+    ...filterOptions(noun),
+    all: { type: 'boolean', summary: `select all eligible ${noun}s; required if you pass no id or filter` },
+    'dry-run': { type: 'boolean', summary: 'report the selection, and change nothing' },
+  }
 }
 
 /** Applies the action to the selected sagas. */
@@ -42,7 +49,7 @@ export function changeSagas(
   request: SagaCommand,
   filter: SagaSelection,
 ) {
-  const selected = hasFlag(invocation, 'all') ? { all: true } : filter
+  const selected = Object.keys(filter).length === 0 ? { all: true } : filter
   return runAs(invocation, admin, { ...request, filter: selected } as ActionRequest)
 }
 
@@ -61,28 +68,30 @@ export async function checkSelectedIds(
   store: Store,
   action: SagaAction,
   { ids }: SagaSelection,
+  noun: Noun,
 ): Promise<void> {
   if (ids === undefined) return
   const states = STATES_OF_ACTION[action]
   for (const { id, state } of await findSagas(store, ids)) {
     if (!states.includes(state))
       throw new HoldfastError('SAGA_STATE', {
-        reason: `saga "${id}" is ${state}, not ${states.join(' or ')}`,
+        reason: `${noun} "${id}" is ${state}, not ${states.join(' or ')}`,
       })
   }
 }
 
 /** Reads the filter of a bulk command. Requires either a filter or --all, to prevent accidents. */
-export function readBulkFilter(invocation: Invocation): SagaSelection {
-  const filter = readSagaFilter(invocation)
+export function readBulkFilter(invocation: Invocation, noun: Noun): SagaSelection {
+  const filter = readSagaFilter(invocation, noun)
+  const isEmpty = Object.keys(filter).every((field) => field === 'types')
   const all = hasFlag(invocation, 'all')
-  if (Object.keys(filter).length === 0 && !all)
-    throw usageError('no sagas are selected: pass an id, --name, --state, --older-than or --all')
-  if (Object.keys(filter).length > 0 && all) throw usageError('--all cannot be combined with ids or filters')
+  if (isEmpty && !all)
+    throw usageError(`no ${noun}s are selected: pass an id, --name, --state, --older-than or --all`)
+  if (!isEmpty && all) throw usageError('--all cannot be combined with ids or filters')
   return filter
 }
 
-export function readSagaFilter(invocation: Invocation): SagaSelection {
+export function readSagaFilter(invocation: Invocation, noun: Noun): SagaSelection {
   const name = textValue(invocation, 'name')
   const key = textValue(invocation, 'key')
   const state = textValue(invocation, 'state')
@@ -91,7 +100,9 @@ export function readSagaFilter(invocation: Invocation): SagaSelection {
   if (state !== undefined && !SAGA_STATES.includes(state as SagaState))
     throw usageError(`--state must be one of ${SAGA_STATES.join(', ')}, got "${state}"`)
   return {
-    ...(invocation.positionals.length > 0 && { ids: invocation.positionals }),
+    ...(invocation.positionals.length > 0
+      ? { ids: invocation.positionals }
+      : noun === 'job' && { types: ['job', 'schedule'] as const }),
     ...(name !== undefined && { name }),
     ...(key !== undefined && { key }),
     ...(cause !== undefined && { cause }),

@@ -1,4 +1,4 @@
-import type { SagaDetailsView, TimelineEntry } from '../../admin/api/model/sagas.ts'
+import type { AttemptView, SagaDetailsView, TimelineEntry } from '../../admin/api/model/sagas.ts'
 import { plural } from '../../core/text/plural.ts'
 import { printAge } from '../../core/text/print-age.ts'
 import { alignColumns } from '../text-table.ts'
@@ -20,57 +20,83 @@ const MARKS: Readonly<Record<string, string>> = {
 export function printSagaTimeline(saga: SagaDetailsView): string[] {
   const { state } = saga
   const head = alignColumns([
-    [saga.isJob ? 'job' : 'saga', saga.name],
+    [saga.type, saga.name],
     ['id', saga.id],
     ...(saga.key === null ? [] : [['key', saga.key]]),
     ['state', `${state}${saga.cancelRequested && saga.endedAtMs === null ? ' (cancel requested)' : ''}`],
     ['started', new Date(saga.startedAtMs).toISOString()],
     ...(saga.endedAtMs === null ? [] : [['ended', `${new Date(saga.endedAtMs).toISOString()}`]]),
     ...(saga.parentId === null ? [] : [['child of', saga.parentId]]),
-    ['input', truncateToLine(saga.input?.text ?? '-')],
-    ...(saga.output === null ? [] : [['output', truncateToLine(saga.output.text ?? '-')]]),
+    ['input', truncateToLine(saga.input?.text ?? '-', 70)],
+    ...(saga.output === null ? [] : [['output', truncateToLine(saga.output.text ?? '-', 70)]]),
     ['why', saga.why],
   ])
-  const lines = saga.timeline.map((row) => [
+  const isSaga = saga.type === 'saga'
+  // The attempts of a job are its only call.
+  const entries = saga.timeline.filter(
+    ({ kind }) => isSaga || kind === 'job-transaction' || kind === 'compensate',
+  )
+  const lines = entries.map((row) => [
     `+${printAge(Math.max(0, row.beganAtMs - saga.startedAtMs))}`,
     markOf(row),
-    `${'  '.repeat(Math.max(0, row.step.split('/').length - 1))}${describeCall(row, saga.isJob)}`,
+    `${'  '.repeat(Math.max(0, row.step.split('/').length - 1))}${describeCall(row, isSaga)}`,
   ])
   const waiting = saga.signals
     .filter((s) => !s.received)
     .map((s) =>
       s.refusal ? `set aside: signal "${s.name}": ${s.refusal}` : `not received yet: signal "${s.name}"`,
     )
-  return [...head, '', ...(lines.length === 0 ? ['no calls yet'] : alignColumns(lines, [0])), ...waiting]
+  const story = [
+    ...saga.latestAttempts.flatMap((attempt) => printAttempt(attempt, saga.nowMs)),
+    ...alignColumns(lines, [0]),
+  ]
+  return [
+    ...head,
+    '',
+    ...(story.length === 0 ? [isSaga ? 'no calls yet' : 'no attempt is recorded'] : story),
+    ...waiting,
+  ]
+}
+
+function printAttempt(
+  { number, outcome, beganAtMs, endedAtMs, worker, error }: AttemptView,
+  nowMs: number,
+): string[] {
+  return [
+    `attempt ${number}: ${outcome}, ${new Date(beganAtMs).toISOString()}, ${printAge(Math.max(0, (endedAtMs ?? nowMs) - beganAtMs))}`,
+    `  on ${worker}`,
+    ...(error === null ? [] : [`  ${truncateToLine(error, 300)}`]),
+  ]
 }
 
 function markOf({ kind, status }: TimelineEntry): string {
-  if (status === 'compensated') return '↩'
-  if (status === 'refused' || status === 'failed') return '✗'
-  return MARKS[kind] ?? (status === 'done' || status === 'confirmed' ? '✓' : '·')
+  if (status === 'refused' || status === 'failed' || status === 'failing') return '✗'
+  return MARKS[kind] ?? (status === 'done' ? '✓' : '·')
 }
 
-function describeCall(call: TimelineEntry, isJob: boolean): string {
-  const { kind, step, status, result, attempts, dueAtMs, settledAtMs } = call
+function describeCall(call: TimelineEntry, isSaga: boolean): string {
+  const { kind, step, status, result, attempts, dueAtMs } = call
   const error = call.error ?? 'no reason is recorded'
-  if (kind === 'compensate') return `${isJob ? 'ends' : 'compensates'}: ${error}`
-  if (kind === 'confirm') return 'confirms its reservations'
-  const name = `${step.slice(step.lastIndexOf('/') + 1)}${kind === 'step' ? '' : ` (${kind})`}`
+  if (status === 'decided')
+    return kind === 'compensate' ? `compensates: ${error}` : 'confirms its reservations'
+  const name = isSaga ? nameOf(call) : step
   const value = result?.text ? ` → ${truncateToLine(result.text)}` : ''
   switch (status) {
-    case 'compensated':
-    case 'confirmed':
-      return `${name}${value}; ${status}`
     case 'refused':
       return `${name} failed without an effect: ${truncateToLine(error)}`
     case 'failed':
       return `${name} failed, and may have had its effect: ${truncateToLine(error)}`
     case 'failing': {
-      const call = settledAtMs === null ? `${name}: started` : `${name}${value}`
       const count = attempts === 0 ? '' : `${plural(attempts, 'failed attempt')}, the last: `
-      return `${call}; ${count}${truncateToLine(error, 300)}`
+      return `${name}: started; ${count}${truncateToLine(error, 300)}`
     }
   }
   if (kind === 'sleep') return `${name} until ${new Date(dueAtMs ?? 0).toISOString()}`
   return status === 'done' ? `${name}${value}` : `${name}: started`
+}
+
+function nameOf({ step, kind }: TimelineEntry): string {
+  const name = step.slice(step.lastIndexOf('/') + 1)
+  if (kind === 'compensate' || kind === 'confirm') return `${kind} ${name}`
+  return kind === 'step' ? name : `${name} (${kind})`
 }

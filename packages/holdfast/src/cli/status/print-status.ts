@@ -1,3 +1,4 @@
+import { NOUNS } from '../../admin/api/model/kinds.ts'
 import { isNoteworthy, type Lag } from '../../admin/api/model/lag.ts'
 import type { Status } from '../../admin/api/queries/status.ts'
 import { plural } from '../../core/text/plural.ts'
@@ -6,6 +7,7 @@ import type { LeaseInfo } from '../../primitives/lease/list.ts'
 import { truncateToLine } from '../sagas/one-line.ts'
 import { alignColumns } from '../text-table.ts'
 import type { Rates } from './measure-rates.ts'
+import { printKinds } from './print-kinds.ts'
 
 interface StatusExtras {
   readonly rates?: Rates | undefined
@@ -23,15 +25,16 @@ export function printStatus(
   status: Status,
   { rates, problems = [], maxLagMs = Infinity, withLeases, shard }: StatusExtras = {},
 ): string[] {
-  const { outboxes, queueGroups, retried, leases, twoPhase, prepared } = status
+  const { kinds, outboxes, retried, leases, twoPhase, prepared } = status
   const store = shard === undefined ? '' : ` --shard ${shard}`
   const lags = status.lags.filter((lag) => isNoteworthy(lag) || lag.lagMs > maxLagMs)
   const sections = [
     problems.map((text) => `PROBLEM: ${text}`),
     problems.length + status.gaveUp.length + lags.length === 0 ? ['OK: nothing gave up'] : [],
     printGaveUp(status.gaveUp, store),
-    lags.flatMap((lag) => printLag(lag, store)),
+    lags.flatMap((lag) => printLag(lag, kinds, store)),
     warningsOf(status).map((text) => `WARNING: ${text}`),
+    printKinds(kinds, status.lags),
     section(
       'outbox: empty',
       ['outbox', 'backlog', 'lag', 'failing', 'later'],
@@ -47,18 +50,8 @@ export function printStatus(
         ],
     section(
       '',
-      ['queue topic', 'group', 'backlog', 'lag'],
-      queueGroups.map((g) => [g.topic, g.group, `${g.backlog}`, age(g)]),
-    ),
-    section(
-      '',
       ['retried by', 'messages', 'attempts at most'],
       retried.map((r) => [r.scope, `${r.messages}`, `${r.maxAttempts}`]),
-    ),
-    section(
-      '',
-      ['parked by', 'topic', 'messages', 'oldest'],
-      status.parked.map((p) => [p.source, p.topic, `${p.messages.value}`, printAge(p.oldestAgeMs)]),
     ),
     section(
       '',
@@ -68,7 +61,7 @@ export function printStatus(
     prepared.count === 0
       ? []
       : [`prepared transactions: ${prepared.count}, the oldest for ${printAge(prepared.oldestAgeMs)}`],
-    printSagas(status.sagas),
+    printStepTimes(status),
     withLeases
       ? section('leases: none', ['lease scope', 'holder', 'names', 'epoch', 'left'], leaseRows(leases))
       : [],
@@ -84,8 +77,8 @@ function printGaveUp(groups: Status['gaveUp'], store: string): string[] {
   return [
     ...groups
       .slice(0, GROUPS_SHOWN)
-      .flatMap(({ kind, isJob, name, cause, reason, count, oldestAgeMs }) => [
-        `GAVE UP: ${plural(count.value, isJob ? 'job' : kind === 'sagas' ? 'saga' : 'dead letter')} of "${name}", the oldest ${printAge(oldestAgeMs)} old`,
+      .flatMap(({ type, name, cause, reason, count, oldestAgeMs }) => [
+        `GAVE UP: ${plural(count.value, type === null ? 'dead letter' : NOUNS[type])} of "${name}", the oldest ${printAge(oldestAgeMs)} old`,
         `  ${truncateToLine(reason, 300)}`,
         `  after a fix: holdfast retry${store} --cause ${cause}`,
       ]),
@@ -93,51 +86,56 @@ function printGaveUp(groups: Status['gaveUp'], store: string): string[] {
   ]
 }
 
-function printLag({ subject, lagMs, why, sagaId }: Lag, store: string): string[] {
+function printLag(
+  { name, subject, lagMs, why, sagaId }: Lag,
+  kinds: Status['kinds'],
+  store: string,
+): string[] {
+  const commands = (kindNamed(kinds, name)?.type ?? 'saga') === 'saga' ? 'sagas' : 'jobs'
   return [
     `LAG: work of ${subject} has waited for ${printAge(lagMs)}`,
     `  ${truncateToLine(why, 300)}`,
-    ...(sagaId === null ? [] : [`  details: holdfast sagas show${store} ${sagaId}`]),
+    ...(sagaId === null ? [] : [`  details: holdfast ${commands} show${store} ${sagaId}`]),
   ]
 }
 
-function warningsOf({ unattended, sagas, blockers, paused }: Status): string[] {
+function warningsOf(status: Status): string[] {
+  const { unattended, blockers, paused } = status
   return [
     ...blockers.map(
       ({ id, application, state, waiters }) =>
         `session ${id} of ${application} (${state ?? 'state unknown'}) blocks ${plural(waiters, 'other session')}; see "holdfast sessions list"`,
     ),
-    ...paused.map(({ id, pausedBy }) => `${id} is paused by ${pausedBy}; see "holdfast workers resume"`),
+    ...paused.map(
+      ({ id, type, name, pausedBy }) =>
+        `${type === 'consumer' ? id : `the ${type} "${name}"`} is paused by ${pausedBy}; see "holdfast workers resume"`,
+    ),
     ...unattended
       .filter(({ level }) => level === 'warning')
       .map(({ found, advice }) => `${found}; ${advice}`),
-    ...(sagas === undefined ? [] : sagaWarnings(sagas)),
+    ...runnerWarnings(status),
   ]
 }
 
-function printSagas(sagas: Status['sagas']): string[] {
-  if (sagas === undefined) return []
-  const { inFlight, isCapped, stuck, oldestAgeMs, stepMs } = sagas
-  const oldest = inFlight + stuck === 0 ? '' : `, the oldest is ${printAge(oldestAgeMs)} old`
-  return [
-    `sagas: ${isCapped ? 'at least ' : ''}${inFlight} in flight, ${stuck} stuck${oldest}`,
-    ...(stepMs ? [`  a step takes ${printAge(stepMs.p50)} (95th percentile: ${printAge(stepMs.p95)})`] : []),
-  ]
+function printStepTimes({ kinds, sagas }: Status): string[] {
+  const stepMs = kinds.some(({ type }) => type === 'saga') && sagas?.stepMs
+  return stepMs
+    ? [`a step of a saga takes ${printAge(stepMs.p50)} (95th percentile: ${printAge(stepMs.p95)})`]
+    : []
 }
 
-/** Returns warnings about sagas that no runner handles. */
-function sagaWarnings({ unheld, overdue, withoutWorker }: NonNullable<Status['sagas']>): string[] {
-  return [
-    ...(unheld > 0 ? [`sagas that no worker runs: ${unheld}`] : []),
-    ...(overdue > 0
-      ? [
-          `sagas that are due but not running: ${overdue}; check that a worker knows these sagas and has free capacity`,
-        ]
-      : []),
-    ...withoutWorker.map(
-      (name) => `no worker runs the saga "${name}": start a worker that has it in its list`,
-    ),
-  ]
+/** Returns warnings about jobs and sagas that no runner handles. */
+function runnerWarnings({ sagas, kinds }: Status): string[] {
+  return (sagas?.withoutWorker ?? []).map((name) => {
+    const { type = 'saga', processes = 0 } = kindNamed(kinds, name) ?? {}
+    return processes === 0
+      ? `no worker runs the ${type} "${name}": start a worker that has it in its list`
+      : `the ${type} "${name}" has work that is overdue; check that its workers have free capacity`
+  })
+}
+
+function kindNamed(kinds: Status['kinds'], name: string): Status['kinds'][number] | undefined {
+  return kinds.find((kind) => kind.topic === null && kind.name === name)
 }
 
 function age({ backlog, oldestAgeMs }: { backlog: number; oldestAgeMs: number }): string {

@@ -7,6 +7,8 @@ interface EveryOptions {
   readonly intervalMs: number
   /** If true, waits one interval before the first call. */
   readonly isDelayed?: boolean
+  /** If true, each wait lasts until a multiple of the interval on the wall clock, such as a full minute. */
+  readonly isAligned?: boolean
 }
 
 /**
@@ -17,14 +19,16 @@ interface EveryOptions {
  */
 export async function every(
   life: Life,
-  { name, intervalMs, isDelayed = false }: EveryOptions,
+  { name, intervalMs, isDelayed = false, isAligned = false }: EveryOptions,
   work: (signal: AbortSignal) => Promise<'more' | unknown>,
 ): Promise<void> {
   const { clock, stopping } = life
   const activity = life.activity(name, { maxDelayMs: Math.min(intervalMs, RETRY_BACKOFF.maxDelayMs) })
   const pause = (ms: number): Promise<void> => clock.sleep(ms, stopping).catch(() => {})
-  const interval = (): number => intervalMs * (0.75 + clock.random() / 2)
-  if (isDelayed) await pause(interval())
+  const untilAligned = (minMs: number): number => minMs + intervalMs - ((clock.now() + minMs) % intervalMs)
+  const interval = (minShare = 0.25): number =>
+    isAligned ? untilAligned(intervalMs * minShare) : intervalMs * (0.75 + clock.random() / 2)
+  if (isDelayed) await pause(interval(0.75))
   while (!stopping.aborted) {
     try {
       const result = await work(stopping)

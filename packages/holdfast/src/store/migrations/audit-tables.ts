@@ -3,8 +3,7 @@ import type { Ddl } from './ddl.ts'
 /**
  * The audit log, with one row per operator action (see src/admin/api/actions/audit.ts).
  *
- * `history` has one row for each minute of the day, which the next day overwrites (src/admin/api/history.ts).
- * `longest_wait` is the lag in milliseconds.
+ * `history` has the figures of one minute for one kind of work (src/admin/api/history.ts). `longest_wait` is the lag in milliseconds.
  */
 export const auditTables: Ddl = ({ table, index }, { bigint }) => [
   `create table ${table('audit')} (
@@ -22,10 +21,12 @@ export const auditTables: Ddl = ({ table, index }, { bigint }) => [
 )`,
   `create index ${index('audit_state')} on ${table('audit')} (state, at_ms, id)`,
   `create table ${table('history')} (
-  slot integer primary key,
-  minute_no ${bigint} not null,
+  at_ms ${bigint} not null,
+  scope text not null,
   handled ${bigint} not null,
   failed ${bigint} not null,
-  longest_wait ${bigint} not null
+  longest_wait ${bigint} not null,
+  primary key (scope, at_ms)
 )`,
+  `create index ${index('history_expiry')} on ${table('history')} (at_ms)`,
 ]

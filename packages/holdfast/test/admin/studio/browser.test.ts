@@ -5,14 +5,14 @@
 
 import express from 'express'
 import type { Browser, Page } from 'playwright-core'
-import { afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest'
+import { afterEach, beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest'
 import { freshHoldfast } from '#support/fresh-holdfast'
 import { twoPhaseOn } from '#support/on-store'
 import { startPostgres } from '#support/postgres-server'
 import { freshStore } from '#support/stores'
 import { type BadNight, startBadNight } from '../../../../../scripts/studio/bad-night.ts'
 import type { StudioOptions } from '../../../src/admin/studio/options.ts'
-import { createStudio } from '../../../src/api/admin.ts'
+import { createAdmin, createStudio } from '../../../src/api/admin.ts'
 import { failpoints } from '../../../src/api/testing/index.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
 import { sql } from '../../../src/store/sql/sql.ts'
@@ -73,7 +73,7 @@ async function confirm(label: string, done = 1): Promise<void> {
   await button(label).click()
   await see('Finished:')
   expect(await page.locator('dialog .results .badge').allTextContents()).toEqual(
-    Array(done).fill(label.startsWith('Retry') ? 'requested' : 'done'),
+    Array(done).fill(/^(Retry|Run) /.test(label) ? 'requested' : 'done'),
   )
   await button('Close').click()
 }
@@ -96,7 +96,7 @@ describe('views', () => {
     ['Lag', 'analytics', 'order-10', '"orderId"'],
     ['Dead letters', 'there are no couriers', 'order-', 'Why the message is invalid'],
     ['Stuck or failed', 'All 6 that match', 'order-1016', 'Timeline'],
-    ['Retrying sagas', 'All 2 that match', 'order-1022', '503'],
+    ['Retrying', 'All 2 that match', 'order-1022', '503'],
     ['In doubt', 'Recover all', '', ''],
     ['Conflicts', 'last-writer-wins', 'ada', 'mochi'],
     ['menu-import', 'exclusive', '', ''],
@@ -146,6 +146,22 @@ describe('views', () => {
       'expected number',
     ]
     for (const cause of causes) await see(cause)
+  })
+
+  it('shows a consumer with its dead letters', async () => {
+    await open('now')
+    await follow('mailer consumer of receipts')
+    await see('expected number')
+    await follow('Dead letters 540')
+    await see('50 of 540')
+  })
+
+  it('colours only the compensation that has failed', async () => {
+    await open(`sagas?id=${night.orders.stuckCompensating[0]}`)
+    await see('Began to compensate')
+    expect(await page.locator('.timeline > li.bad > div > b').allTextContents()).toEqual([
+      expect.stringMatching(/^Compensate /),
+    ])
   })
 
   it('lists the leases of a scope', async () => {
@@ -218,7 +234,7 @@ describe('views', () => {
     await page.clock.runFor(120_000)
     expect(await page.evaluate('calls')).toBe(0)
     await setHidden(false)
-    expect(await page.evaluate('calls')).toBe(4)
+    expect(await page.evaluate('calls')).toBe(5)
   })
 
   it('shows loading, an error, and stats that are out of date', async () => {
@@ -249,7 +265,8 @@ describe('views', () => {
       'outbox',
       'dead-letters',
       'sagas',
-      'workers',
+      'schedules',
+      'kind?name=x',
       'locks',
       'two-phase',
       'replicas',
@@ -464,6 +481,105 @@ describe('the dialog of a retry', () => {
     await confirm('Retry 1 saga')
     await worker.drain()
     expect([await handle.state(), calls.slice(before)]).toEqual(['completed', ['check', 'reserve', 'mail']])
+  })
+})
+
+describe('jobs', () => {
+  async function openJobs(options: Partial<StudioOptions> = {}) {
+    const fresh = await freshHoldfast('sqlite')
+    const { hf } = fresh
+    const mail = hf.job(
+      'mail',
+      ({ to }: { to: string }, { attempt }) => {
+        if (to === 'acme') throw new Error(`mailbox ${attempt} is full`)
+      },
+      { key: ({ to }) => to, concurrency: 3, retry: { maxAttempts: 2, initialDelayMs: 1, maxDelayMs: 1 } },
+    )
+    const worker = hf.worker([mail, hf.cron('sweep', '0 0 1 1 *', () => {})])
+    const failing = await mail.start(hf, { to: 'acme' }, { id: 'mail-1' })
+    await mail.start(hf, { to: 'bob' }, { id: 'mail-2' })
+    const later = await mail.start(hf, { to: 'cy' }, { id: 'mail-3', delayMs: 3_600_000 })
+    await expect.poll(() => worker.drain().then(() => failing.state())).toBe('failed')
+    const server = await listen(createStudio(hf, { authorize: () => 'ada', ...options }))
+    onTestFinished(async () => {
+      server[Symbol.dispose]()
+      await fresh[Symbol.asyncDispose]()
+    })
+    await page.goto(server.url)
+    return { hf, worker, later }
+  }
+  const region = (name: string) => page.getByRole('region', { name, exact: true })
+
+  it('leads from a count to its list, and runs a delayed job now', async () => {
+    const { worker, later } = await openJobs()
+    await region('Work')
+      .getByRole('row', { name: /mail job · 3 at once.* 1 handled, 2 failed/ })
+      .waitFor()
+    await follow('1 scheduled in mail')
+    const row = page.getByRole('row', { name: /mail-3 Scheduled cy {"to":"cy"}.* in \d+ min/ })
+    await row.getByRole('button', { name: 'Run now' }).click()
+    await confirm('Run 1 job')
+    await worker.drain()
+    expect(await later.state()).toBe('completed')
+  })
+
+  it('finds the job of a customer, and shows each attempt before the folded stack', async () => {
+    await openJobs()
+    await page.getByLabel('Find an order id').fill('acme')
+    await page.keyboard.press('Enter')
+    await follow('mail-1')
+    for (const attempt of [1, 2]) await region('Attempts').getByText(`Mailbox ${attempt} is full`).waitFor()
+    expect(await page.locator('main h2').allTextContents()).toEqual(['Actions', 'Attempts', 'Error', 'Input'])
+    expect(await region('Error').innerText()).toMatch(/browser\.test\.ts.*frames of Holdfast/s)
+    expect(await region('Error').innerText()).not.toContain('/src/')
+  })
+
+  it('shows a kind with its charts, causes and list, and pauses and resumes it', async () => {
+    const { hf } = await openJobs()
+    await region('Work').getByRole('link', { name: /^mail/ }).click()
+    await region('Gave up').getByText('mailbox 2 is full').waitFor()
+    await expect.poll(() => page.locator('.plot canvas').count()).toBe(3)
+    await see('3 of 3 jobs')
+    expect(await page.locator('.problem').count()).toBe(1)
+    await button('Pause').click()
+    await confirm('Pause 1 kind')
+    expect(await createAdmin(hf).workers()).toMatchObject([{ name: 'mail', pausedBy: 'ada' }, {}])
+    await button('Resume').click()
+    await confirm('Resume 1 kind')
+    await button('Pause').waitFor()
+  })
+
+  it('shows a schedule without the word saga, and pauses, resumes and runs it', async () => {
+    const { worker } = await openJobs()
+    await region('Work')
+      .getByRole('link', { name: /^sweep/ })
+      .click()
+    await region('History').getByText('Nothing yet').waitFor()
+    for (const [name, verb] of [
+      ['Pause', 'Pause'],
+      ['Resume', 'Resume'],
+      ['Run now', 'Run'],
+    ] as const) {
+      await region('Schedules').getByRole('button', { name }).click()
+      await confirm(`${verb} 1 schedule`)
+    }
+    await worker.drain()
+    await see('1 of 1 run.')
+    await region('List').getByRole('link', { name: 'sweep@' }).click()
+    await region('Attempts').getByText('succeeded').waitFor()
+    expect(await page.locator('main > :not(.breadcrumb)').allInnerTexts()).not.toContainEqual(
+      expect.stringMatching(/saga/i),
+    )
+  })
+
+  it('hides inputs and errors, and runs nothing if it is read-only', async () => {
+    await openJobs({ readOnly: true, redact: () => undefined })
+    await region('Work').getByRole('link', { name: /^mail/ }).click()
+    await see('3 of 3 jobs')
+    expect(await page.locator('main button:enabled').count()).toBe(0)
+    expect(await page.locator('main').innerText()).not.toMatch(/"to"|is full/)
+    await follow('mail-1')
+    await region('Attempts').getByText('The message is hidden').first().waitFor()
   })
 })
 

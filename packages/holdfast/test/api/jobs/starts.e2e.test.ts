@@ -90,7 +90,7 @@ describe.each(storeKinds)('a start on %s', (kind) => {
     expect((await job.start(hf, 'ada 3')).isNew).toBe(true)
     await worker.drain()
     expect(sent).toEqual(['bob 1', 'ada 1', 'ada 3'])
-    const found = { key: 'ada', isJob: true }
+    const found = { key: 'ada', type: 'job' }
     expect((await admin.sagas({ filter: { key: 'ada' } }))?.items).toMatchObject([found, found])
     expect(
       (await holdfast(['sagas', 'list', '--key', 'bob', '--json', '--store', url])).json().sagas,

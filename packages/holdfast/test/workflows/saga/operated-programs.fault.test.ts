@@ -170,7 +170,10 @@ class Life {
   async #operate(state: string): Promise<void> {
     const { admin, situations } = this.#scene
     const filter = { ids: [this.#id] }
-    const calls = (await admin.saga(this.#id))?.timeline.filter(({ step }) => step !== '') ?? []
+    const calls =
+      (await admin.saga(this.#id))?.timeline.filter(
+        ({ kind }) => kind !== 'compensate' && kind !== 'confirm',
+      ) ?? []
     const call = this.#pick(calls)
     const from = call?.kind === 'child' && this.#random() < 0.5 ? `${call.step}/work` : call?.step
     const retry = { action: 'sagas.retry', filter } as const

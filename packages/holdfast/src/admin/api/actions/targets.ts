@@ -5,6 +5,7 @@ import { storeLocks } from '../../../concurrency/lock/store/store-engine.ts'
 import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
 import { checkArguments } from '../../../core/validation/arguments.ts'
 import { changeDeadLetters, matching } from '../../../messaging/dead-letters/dead-letters.ts'
+import { wakeAfter } from '../../../store/orm/call-in.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { BegunTransaction } from '../../../store/store.ts'
 import { actOnSaga, type OperatorRequest } from '../../../workflows/saga/admin/operator-actions.ts'
@@ -16,6 +17,7 @@ import {
   hasEnded,
   SAGA_STATES,
 } from '../../../workflows/saga/journal/states.ts'
+import { wakeRunner } from '../../../workflows/saga/journal/wake-runners.ts'
 import { hasAncestor, removeWithChildren } from '../../../workflows/saga/runner/retention.ts'
 import type {
   ActionRequest,
@@ -133,6 +135,7 @@ const UNFINISHED = SAGA_STATES.filter((state) => !hasEnded(state))
 
 /** The states in which each action can apply. operator-actions.ts has the exact rules. */
 export const STATES_OF_ACTION: Readonly<Record<SagaAction, readonly SagaState[]>> = {
+  'sagas.run': ['scheduled'],
   'sagas.retry': SAGA_STATES,
   'sagas.skip': SAGA_STATES,
   'sagas.compensate': ['stuck'],
@@ -169,7 +172,9 @@ function sagas(context: Context, request: SagaRequest): Targets {
   const applies = allOf(condition, isPurge && sql`not ${hasAncestor(store, sql`s`, sql`1 = 1`)}`)
   async function scan(reader: BoundedReader): Promise<Scan> {
     const all = await scanSagas(reader, filter, states)
-    return { ...all, ranges: all.ranges.map((range) => allOf(range, applies)) }
+    const narrow = (ranges: readonly Sql[] = []) => ranges.map((range) => allOf(range, applies))
+    const search = all.search && { ...all.search, exact: narrow(all.search.exact) }
+    return { ...all, ranges: narrow(all.ranges), search }
   }
   return {
     // Change one unfinished saga per transaction. Locking several could deadlock with a runner.
@@ -207,7 +212,7 @@ function sagas(context: Context, request: SagaRequest): Targets {
 }
 
 function isDecidedByJournal(request: SagaRequest): request is SagaRequest & OperatorRequest {
-  return !['sagas.signal', 'sagas.cancel', 'sagas.purge'].includes(request.action)
+  return !['sagas.run', 'sagas.signal', 'sagas.cancel', 'sagas.purge'].includes(request.action)
 }
 
 /**
@@ -232,11 +237,22 @@ async function applyToSaga(tx: BegunTransaction, request: SagaRequest, id: strin
   if (isDecidedByJournal(request)) {
     if (request.action === 'sagas.retry' || request.action === 'sagas.skip') await reopenRun(tx, id)
     await actOnSaga(tx, id, request)
-  } else if (request.action === 'sagas.signal') await sendSignal(tx, id, request.name, request.payload)
+  } else if (request.action === 'sagas.run') await endDelay(tx, id)
+  else if (request.action === 'sagas.signal') await sendSignal(tx, id, request.name, request.payload)
   else if (!(await cancelIfPossible(tx, { id, isExact: true })))
     throw new HoldfastError('SAGA_STATE', {
       reason: 'has reached its point of no return, and cannot be cancelled',
     })
+}
+
+/** The caller has locked the saga, and has seen that it is scheduled. Its time limit counts from its due time. */
+async function endDelay(tx: BegunTransaction, id: string): Promise<void> {
+  const { store } = tx
+  const { nowMs } = store.dialect
+  const changed = await tx.query<{ name: string }>(
+    sql`update ${store.table('saga')} set due_at_ms = ${nowMs}, deadline_at_ms = deadline_at_ms - due_at_ms + ${nowMs} where id = ${id} returning name`,
+  )
+  for (const { name } of changed) wakeAfter(tx, () => wakeRunner(store, name))
 }
 
 function locks(context: Context, filter: LockFilter): Targets {

@@ -87,9 +87,12 @@ export type ActionRequest =
       readonly action: 'dead-letters.retry' | 'dead-letters.purge'
       readonly filter: ActionTarget<DeadLetterViewFilter>
     }
-  /** `abandon` ends a saga and its children at once, in any state. It runs no code, so nothing is compensated. */
+  /**
+   * `run` ends the delay of a start. Limits still apply, and a time limit moves with the start.
+   * `abandon` ends a saga and its children at once, in any state. It runs no code, so nothing is compensated.
+   */
   | {
-      readonly action: 'sagas.compensate' | 'sagas.cancel' | 'sagas.abandon' | 'sagas.purge'
+      readonly action: 'sagas.run' | 'sagas.compensate' | 'sagas.cancel' | 'sagas.abandon' | 'sagas.purge'
       readonly filter: ActionTarget<SagaSelection>
     }
   /** Treats a failing call as done. Skipping a call a second time corrects its result. */

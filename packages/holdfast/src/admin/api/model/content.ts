@@ -41,3 +41,11 @@ export interface ErrorView {
     readonly frames: readonly string[]
   }[]
 }
+
+const OWN_FRAME =
+  /(?:node_modules[\\/]holdfast|packages[\\/]holdfast[\\/](?:src|dist)|holdfast-chunks)[\\/]|(?:^|[( ])node:|\(<anonymous>\)$/
+
+/** True if a stack frame belongs to Holdfast or to Node. The error may come from another machine, so only the path can tell. */
+export function isOwnFrame(frame: string): boolean {
+  return OWN_FRAME.test(frame)
+}

@@ -3,7 +3,7 @@ import type { Lag } from './lag.ts'
 import type { Count, Groups } from './lists.ts'
 import type { HeldLockView } from './locks.ts'
 import type { DeliveryOverview, WaitingMessage } from './messages.ts'
-import type { SagaGroup, SagaSummary } from './sagas.ts'
+import type { ListedSaga, SagaGroup } from './sagas.ts'
 
 import type { BlockingSession, DatabaseView, FailureGroup, WorkerView } from './work.ts'
 
@@ -66,7 +66,7 @@ export interface Warning {
 
 /** Search results, at most 20 of each kind. Exact matches come before substring matches. */
 export interface FoundItems {
-  readonly sagas: readonly SagaSummary[]
+  readonly sagas: readonly ListedSaga[]
   readonly deadLetters: readonly DeadLetterSummary[]
   readonly messages: readonly WaitingMessage[]
   readonly locks: readonly HeldLockView[]

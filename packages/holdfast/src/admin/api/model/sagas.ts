@@ -5,14 +5,19 @@ import type { Count } from './lists.ts'
 
 export type { SagaState, SagaWait }
 
+/** The definition behind a run: `hf.job`, `hf.saga`, or the function of `hf.cron`. */
+export type WorkType = 'job' | 'saga' | 'schedule'
+
 export type SagaAction =
-  `sagas.${'retry' | 'skip' | 'compensate' | 'cancel' | 'signal' | 'abandon' | 'purge'}`
+  `sagas.${'run' | 'retry' | 'skip' | 'compensate' | 'cancel' | 'signal' | 'abandon' | 'purge'}`
 
 export interface SagaSelection {
   /** The ids of the sagas. Default: any. */
   readonly ids?: readonly string[]
   /** The name of the definition. Default: any. */
   readonly name?: string
+  /** The types of the definition, of which one must match. Default: any. */
+  readonly types?: readonly WorkType[]
   /**
    * The result of the definition's `key`, `uniqueKey` or `debounce.key`. Default: any.
    */
@@ -26,8 +31,8 @@ export interface SagaSelection {
   /** The minimum time since the start of the saga. Default: any age. */
   readonly olderThanMs?: number
   /**
-   * Text to find in the id, reason or input. The other filters apply first, and only the newest 10,000
-   * remaining rows are searched. Default: none.
+   * Text to find in the id, key, reason or input. The other filters apply first, and only the newest 10,000
+   * remaining rows are searched. An exact id or key is found in older rows too. Default: none.
    */
   readonly search?: string
 }
@@ -42,8 +47,7 @@ export interface SagaGroup {
 export interface SagaSummary {
   readonly id: string
   readonly name: string
-  /** True if it was defined with `hf.job`. */
-  readonly isJob: boolean
+  readonly type: WorkType
   /** The result of `key`. Without that option, the unique key or the debounce key. */
   readonly key: string | null
   readonly state: SagaState
@@ -52,6 +56,12 @@ export interface SagaSummary {
   readonly crashes: number
   /** One sentence that explains the state of the saga. */
   readonly why: string
+  /** The error or the obstacle in one line, if something is wrong. Otherwise null. */
+  readonly problem: string | null
+  /** The number of attempts that have begun. For a saga, those of the last call that has had a failure. */
+  readonly attempts: number
+  /** How long a job's last attempt took, or a saga from its start to its end. Null until it has ended. */
+  readonly durationMs: number | null
   readonly startedAtMs: number
   readonly endedAtMs: number | null
   readonly dueAtMs: number | null
@@ -61,7 +71,26 @@ export interface SagaSummary {
   readonly cause: string | null
 }
 
+export interface ListedSaga extends SagaSummary {
+  /** The first 120 characters of the input, after redaction. */
+  readonly inputStart: Content | null
+}
+
+export interface AttemptView {
+  /** Counts from 1, also across an operator's retries. */
+  readonly number: number
+  /** `interrupted`: its worker has stopped or died, and `endedAtMs` is when that was noticed. */
+  readonly outcome: 'running' | 'done' | 'failed' | 'interrupted'
+  readonly beganAtMs: number
+  readonly endedAtMs: number | null
+  readonly worker: string
+  /** The innermost cause in one line. */
+  readonly error: string | null
+}
+
 export interface SagaDetailsView extends SagaSummary {
+  /** The last 10 failed attempts of a job or a schedule's run, and the one that runs or has succeeded. Oldest first. Empty for a saga. */
+  readonly latestAttempts: readonly AttemptView[]
   /** The actions that an operator can take in the saga's current state, most useful first. */
   readonly actions: readonly SagaAction[]
   /** The names of the signals for which the saga waits. */
@@ -72,7 +101,7 @@ export interface SagaDetailsView extends SagaSummary {
   readonly error: ErrorView | null
   readonly input: Content | null
   readonly output: Content | null
-  /** The saga's last 500 calls (steps, sleeps and so on), oldest first. */
+  /** The saga's last 500 calls (steps, sleeps and so on) and their compensations, oldest first. */
   readonly timeline: readonly TimelineEntry[]
   readonly hasEarlierCalls: boolean
   /** The last 100 signals sent to the saga. */
@@ -94,25 +123,30 @@ export interface SagaDeadLetter extends DeadLetterSummary {
 
 export interface TimelineEntry {
   /**
-   * The step's name, prefixed by the names of its enclosing branches, as in `book/flight/reserve`. Empty if
-   * `kind` is `compensate` or `confirm`.
+   * The step's name, prefixed by the names of its enclosing branches, as in `book/flight/reserve`. Empty for
+   * the saga's decision to compensate or to confirm.
    */
   readonly step: string
-  /** For example `step`, `transaction`, `sleep`, `receive`, `child`, `pivot` or `compensate`. */
+  /**
+   * For example `step`, `transaction`, `sleep`, `receive`, `child` or `pivot`. An entry of the kind `compensate` or
+   * `confirm` is that phase of the call `step`. It appears when its first attempt has ended.
+   */
   readonly kind: string
   /**
-   * `failing`: the call or its compensation is being retried, or is stuck.
+   * `failing`: the call is being retried, or is stuck.
    * `refused`: the call failed without an effect.
    * `failed`: the call failed, but may have taken effect.
+   * `decided`: the entry is a decision. `error` is its reason.
    */
-  readonly status: 'begun' | 'failing' | 'done' | 'refused' | 'failed' | 'compensated' | 'confirmed'
+  readonly status: 'begun' | 'failing' | 'done' | 'refused' | 'failed' | 'decided'
   /** The number of failed attempts. */
   readonly attempts: number
+  /** The last 10 of them, oldest first. */
+  readonly failedAttempts: readonly AttemptView[]
   readonly error: string | null
+  /** A compensation or a confirmation that succeeds at once records only its end, which is then also its begin. */
   readonly beganAtMs: number
   readonly settledAtMs: number | null
-  /** When the call was compensated or confirmed. */
-  readonly finishedAtMs: number | null
   readonly dueAtMs: number | null
   readonly childId: string | null
   readonly result: Content | null

@@ -1,5 +1,5 @@
 import type { Count } from './lists.ts'
-import type { SagaState } from './sagas.ts'
+import type { SagaState, WorkType } from './sagas.ts'
 
 /**
  * Work that gave up with the same innermost cause: dead letters of one topic, or stuck and failed sagas of one
@@ -7,8 +7,8 @@ import type { SagaState } from './sagas.ts'
  */
 export interface FailureGroup {
   readonly kind: 'dead-letters' | 'sagas'
-  /** True if the sagas were defined with `hf.job`. */
-  readonly isJob: boolean
+  /** Null for dead letters. */
+  readonly type: WorkType | null
   /** The topic, or the name of the saga. */
   readonly name: string
   /** A short hash of the names and codes of the error. Filters accept it. */
@@ -31,11 +31,11 @@ export interface DatabaseView {
   readonly label: string
 }
 
-/** A consumer, or a kind of saga, that some process has run. */
+/** A consumer, or a kind of job or saga, that some process has run. */
 export interface WorkerView {
   /** `inbox/<group>/<topic>` or `saga/<name>`. */
   readonly id: string
-  readonly kind: 'consumer' | 'saga'
+  readonly type: WorkType | 'consumer'
   /** The consumer group, or the name of the saga. */
   readonly name: string
   /** The earlier names of a renamed consumer. `id`, metrics and brokers keep the first. */
@@ -45,6 +45,29 @@ export interface WorkerView {
   readonly processes: number
   /** The operator who has paused it, or null. */
   readonly pausedBy: string | null
+  /** The limits of the worker that has started last. Empty for a consumer. */
+  readonly limits: {
+    readonly concurrency?: number
+    readonly concurrencyPerKey?: number
+    readonly concurrencyPerWorker?: number
+    readonly rate?: { readonly limit: number; readonly perMs: number }
+  }
+}
+
+/** How one kind of job, saga or consumer is doing. `Now.lags` has its lag. */
+export interface KindView extends WorkerView {
+  /**
+   * Omits the states without work. Of a consumer, `queued` counts the events in the queue in the database, `retrying` the
+   * parked events, and `failed` the dead letters.
+   */
+  readonly counts: Readonly<Partial<Record<SagaState, Count>>>
+  /** One number for each of the last 30 minutes, oldest first. See `History`. */
+  readonly recent: Readonly<Record<'handled' | 'failed', readonly number[]>>
+}
+
+export interface HistoryQuery {
+  /** The `id` of one kind. Default: all work together. */
+  readonly id?: string | undefined
 }
 
 export interface ScheduleQuery {
@@ -91,15 +114,15 @@ export interface BlockingSession {
 }
 
 export interface History {
-  /** The minutes of the last 24 hours in which a worker ran, oldest first. */
+  /** Every minute since the first that a worker has recorded in the last 24 hours, oldest first. */
   readonly minutes: readonly {
     readonly atMs: number
-    /** Handled messages and completed sagas. */
+    /** Handled messages, and completed jobs and sagas. */
     readonly handled: number
-    /** Failed attempts of handlers, and sagas that failed or became stuck. */
+    /** Attempts that failed and were retried, and work that failed or became stuck. */
     readonly failed: number
-    /** The age of the oldest message that waited in the database. */
-    readonly lagMs: number
+    /** For how long the oldest message, job or saga had been due in the database. Null if no worker ran. */
+    readonly lagMs: number | null
   }[]
   readonly nowMs: number
 }

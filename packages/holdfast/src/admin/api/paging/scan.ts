@@ -31,6 +31,8 @@ interface TextSearch {
   readonly text: string
   /** The columns or expressions that are searched without redaction. */
   readonly plain: readonly (string | Sql)[]
+  /** The index ranges in which one of `plain` equals the text. They also find the rows beyond the limit of the search. */
+  readonly exact?: readonly Sql[]
   /** Selects the headline of the row's error. */
   readonly error: Sql
   /** The kind of application data to search, which is also the name of its column. */
@@ -105,7 +107,7 @@ export async function applySearch(
 ): Promise<{ scan: Scan; note: string | null; matches?: number }> {
   const { store, maxCount, redact } = reader
   if (scan.search === undefined || scan.ranges.length === 0) return { scan, note: null }
-  const { text, plain, error, kind, name } = scan.search
+  const { text, plain, exact = [], error, kind, name } = scan.search
   const words = sql.join(
     plain.map((one) => sql`coalesce(${typeof one === 'string' ? sql.raw(one) : one}, '')`),
     " || ' ' || ",
@@ -137,18 +139,24 @@ export async function applySearch(
   const needle = text.toLowerCase()
   const has = (within: string | null) => within?.toLowerCase().includes(needle)
   const searched = rows.filter(({ n }) => Number(n) <= maxCount)
-  const matches = searched.filter(
+  const near = searched.filter(
     ({ words, headline, origin, body }) =>
       (redact === undefined && body !== TOO_LARGE) || // already matched in SQL
       has(words) ||
       (headline !== '' && has(redactText(reader, headline, { kind: 'error', name: origin }))) ||
       (body !== null && has(toContent(reader, body, { kind, name: origin }).text)),
   )
+  const isPartial = searched.length < rows.length
+  const exactly = await readRows(reader, { ...scan, ranges: isPartial ? exact : [] }, sql`1 as one`, {
+    limit: maxCount,
+  })
+  const matches = [...new Map([...near, ...exactly].map((row) => [row.id, row])).values()]
   const ids = matches.map(({ id }) => id)
   const skipped = searched.filter(({ body }) => body === TOO_LARGE).length
   const notes = [
-    searched.length < rows.length &&
+    isPartial &&
       `Searched only the ${scan.isOldestFirst ? 'oldest' : 'newest'} ${maxCount.toLocaleString('en')} rows.`,
+    isPartial && exact.length > 0 && 'Of the others, only exact ids and keys were found.',
     skipped > 0 &&
       `Rows whose ${kind} exceeded the size limit of the search: ${skipped.toLocaleString('en')}.`,
   ]

@@ -11,6 +11,7 @@ import type { ScheduleView, Warning } from '../model.ts'
 import { type BoundedReader, COUNT_MAX } from '../paging/reader.ts'
 import { describeWaits } from './saga-summaries.ts'
 import { readWatchedSchedules } from './schedules.ts'
+import { readTypes } from './work-types.ts'
 
 type Delay = Warning & { readonly oldestAgeMs?: number }
 
@@ -44,15 +45,21 @@ async function findMismatched({ store, nowMs }: BoundedReader): Promise<Delay[]>
   }))
 }
 
-async function findInterrupted({ store }: BoundedReader): Promise<Delay[]> {
+async function findInterrupted(reader: BoundedReader): Promise<Delay[]> {
+  const { store } = reader
   const rows = await store.read<Record<'name' | 'id' | 'times', string> & { step: string | null }>(
     sql`select name, step, min(id) as id, max(interruptions) as times
       from (select id, name, interrupted_step as step, interruptions from ${store.table('saga')}
         where ${inIndex('interrupted')} limit ${COUNT_MAX}) as s
       group by name, step order by times desc, name limit 10`,
   )
+  const typeOf = await readTypes(
+    reader,
+    rows.map(({ name }) => name),
+  )
   return rows.map(({ name, step, id, times }) => {
-    const subject = `${step === null ? 'a call' : `step "${step}"`} of saga "${name}"`
+    const call = step === null ? 'a call' : `step "${step}"`
+    const subject = `${typeOf(name) === 'saga' ? `${call} of saga` : `the ${typeOf(name)}`} "${name}"`
     return {
       kind: 'interrupted',
       level: 'warning',

@@ -5,7 +5,7 @@ import { type BoundedReader, type Context, exactReader } from '../paging/reader.
 import { listDeadLetters } from './dead-letters.ts'
 import { listLocks } from './locks.ts'
 import { listMessages } from './messages.ts'
-import { readSagaPage } from './sagas.ts'
+import { findSagaIds, listSagasById } from './sagas.ts'
 
 const PAGE = { limit: 20 }
 /** The row limit of each text search. It is low because `find` runs many searches in one request. */
@@ -23,22 +23,30 @@ export async function find(context: Context, search: string): Promise<FoundItems
   async function collect<Item extends { id: string }>(
     subject: string,
     work: (reader: BoundedReader) => Promise<Page<Item>[]>,
+    ifPartial = `Only some of the ${subject} were searched. Open their list to search more of them.`,
   ): Promise<Item[]> {
     const pages = (await context.read(work).catch(unreadable(subject))) ?? []
-    if (pages.some(({ note }) => note !== null))
-      notes.add(`Only some of the ${subject} were searched. Open their list to search more of them.`)
+    if (pages.some(({ note }) => note !== null)) notes.add(ifPartial)
     return [...new Map(pages.flatMap(({ items }) => items).map((item) => [item.id, item])).values()].slice(
       0,
       PAGE.limit,
     )
   }
 
-  const sagas = await collect('sagas', async (reader) => [
-    await readSagaPage(reader, { ids: [search] }, PAGE),
-    await readSagaPage(few(reader), { search }, PAGE, ['stuck']),
-    await readSagaPage(few(reader), { search }, PAGE, SAGA_STATES.filter(isInFlight)),
-    await readSagaPage(few(reader), { search }, PAGE, ENDED_STATES),
-  ])
+  const sagas = await collect(
+    'jobs and sagas',
+    async (reader) => [
+      await findSagaIds(reader, { ids: [search] }, PAGE),
+      await findSagaIds(few(reader), { key: search }, PAGE),
+      await findSagaIds(few(reader), { search }, PAGE, ['stuck']),
+      await findSagaIds(few(reader), { search }, PAGE, SAGA_STATES.filter(isInFlight)),
+      await findSagaIds(few(reader), { search }, PAGE, ENDED_STATES),
+    ],
+    'All exact ids and keys were searched, but only some of the inputs and errors. Open a list to search more of them.',
+  )
+  const listed = await context
+    .read((reader) => listSagasById(reader, sagas))
+    .catch(unreadable('jobs and sagas'))
   const deadLetters = await collect('dead letters', async (reader) => [
     await listDeadLetters(reader, { ids: [search] }, PAGE),
     await listDeadLetters(few(reader), { key: search }, PAGE),
@@ -58,7 +66,14 @@ export async function find(context: Context, search: string): Promise<FoundItems
   if (held?.note) notes.add(held.note)
   const locks = matchingLocks(held?.locks ?? [], search)
   const { nowMs } = await exactReader(context.store)
-  return { sagas, deadLetters, messages: messages.slice(0, PAGE.limit), locks, notes: [...notes], nowMs }
+  return {
+    sagas: listed ?? [],
+    deadLetters,
+    messages: messages.slice(0, PAGE.limit),
+    locks,
+    notes: [...notes],
+    nowMs,
+  }
 }
 
 function matchingLocks(locks: FoundItems['locks'], search: string): FoundItems['locks'] {

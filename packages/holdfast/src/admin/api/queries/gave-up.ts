@@ -4,6 +4,7 @@ import type { FailureGroup, Groups } from '../model.ts'
 import { toReason } from '../paging/content.ts'
 import { countGroups, type Grouping, isSame, keyRows, totalOf } from '../paging/groups.ts'
 import { allOf, type BoundedReader, type ReadPart } from '../paging/reader.ts'
+import { typeOf } from './work-types.ts'
 
 export const FAILURES = {
   'dead-letters': {
@@ -78,7 +79,7 @@ export async function groupFailures(
       const [name, cause] = [key[lead] as string, key.cause as string]
       return {
         kind,
-        isJob: newest.get(place)?.definition === 'job',
+        type: kind === 'sagas' ? typeOf(newest.get(place)?.definition) : null,
         name,
         cause,
         reason: toReason(reader, newest.get(place)?.error ?? '', name),

@@ -237,10 +237,10 @@ async function ofSagas(reader: BoundedReader): Promise<Lag[]> {
     reader,
     found.map(({ id }) => id),
   )
-  return summaries.map(({ id, name, why, isJob }) => {
+  return summaries.map(({ id, name, why, type }) => {
     const { sinceMs } = found.find((saga) => saga.id === id) as WaitingSaga
     return lagOf('saga', name, nowMs - sinceMs, why, {
-      ...(isJob && { subject: `job "${name}"` }),
+      subject: `${type} "${name}"`,
       sagaId: id,
       isFailing: failing.some((saga) => saga.id === id),
     })

@@ -1,41 +1,32 @@
 import { parseJsonOr } from '../../../core/validation/json.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import { decide, failingCalls } from '../../../workflows/saga/admin/operator-actions.ts'
-import type { CompensationCause } from '../../../workflows/saga/execution/cancellation.ts'
-import type { StuckReason } from '../../../workflows/saga/execution/saga-run.ts'
+import type { FailedAttempt } from '../../../workflows/saga/journal/failed-attempts.ts'
 import { type JournalTree, readTrees } from '../../../workflows/saga/journal/journal-tree.ts'
-import { type CallRow, callerOf, STAGE } from '../../../workflows/saga/journal/rows.ts'
+import { callerOf, JOB_CALL, STAGE } from '../../../workflows/saga/journal/rows.ts'
 import {
   IS_APPLICATION_SIGNAL,
   isPastNoReturn,
   readReceived,
 } from '../../../workflows/saga/journal/signals.ts'
 import { isForward } from '../../../workflows/saga/journal/states.ts'
-import type { ContentOrigin, SagaAction, SagaDetailsView, SagaSummary, TimelineEntry } from '../model.ts'
+import type { AttemptView, ContentOrigin, SagaAction, SagaDetailsView, SagaSummary } from '../model.ts'
 import { CONTENT_BYTES_MAX, limited, toContent, toErrorView, toReason } from '../paging/content.ts'
 import { type BoundedReader, numberOrNull } from '../paging/reader.ts'
 import { type AwaitedReply, findSagaDeadLetters } from './saga-dead-letters.ts'
-import { summarizeSagas, waitsOf } from './saga-summaries.ts'
+import { beginOfAttempt, summarizeSagas, waitsOf } from './saga-summaries.ts'
+import { type Call, failuresOf, toAttemptView, toTimeline } from './saga-timeline.ts'
 
 const CALLS_MAX = 500
 const SIGNALS_MAX = 100
 const RESULT_BYTES_MAX = 16_384
 
-interface DetailsRow extends Record<'input' | 'output' | 'reason' | 'waits', string | null> {
+interface DetailsRow extends Record<'input' | 'output' | 'reason' | 'waits' | 'holder', string | null> {
   readonly incarnation: string
   readonly retry_id: unknown
+  readonly claimed_at_ms: unknown
   readonly is_erased: unknown
   readonly is_past_no_return: unknown
-}
-
-interface Call
-  extends Pick<
-      CallRow,
-      'position' | 'stage' | 'kind' | 'step' | 'outcome' | 'result' | 'error' | 'attempts' | 'caller'
-    >,
-    Record<'due_at_ms' | 'began_at_ms' | 'settled_at_ms' | 'finished_at_ms', unknown> {
-  /** The latest failure, while the call is retried. */
-  readonly failure: string | null
 }
 
 export async function readSagaDetails(reader: BoundedReader, id: string): Promise<SagaDetailsView | null> {
@@ -44,9 +35,10 @@ export async function readSagaDetails(reader: BoundedReader, id: string): Promis
   if (summary === undefined || row === undefined) return null
   const content = (kind: ContentOrigin['kind'], text: string | null) =>
     text === null ? null : toContent(reader, text, { kind, name: summary.name })
-  const reasonOf = (text: string | null) => (text === null ? null : toReason(reader, text, summary.name))
-  const stuck = summary.state === 'stuck' ? parseObject<StuckReason>(row.reason) : {}
+  const subject = { reader, saga: summary, reason: row.reason }
   const calls = await readLastCalls(reader, row)
+  const failures =
+    summary.type === 'saga' ? [] : failuresOf(calls.find(({ position }) => position === JOB_CALL.position))
   const isReceived = await readReceived(
     { store: reader.store, query: reader.store.query },
     Number(row.incarnation),
@@ -76,33 +68,11 @@ export async function readSagaDetails(reader: BoundedReader, id: string): Promis
     deadLetters: awaitedReplies.length === 0 ? [] : await findSagaDeadLetters(reader, awaitedReplies),
     input: content('input', row.input),
     output: content('output', row.output),
-    timeline: calls
-      .slice(0, limitOf(reader, CALLS_MAX))
-      .reverse()
-      .map((call) => {
-        const isStuck = call.position === stuck.position
-        const cause = call.kind === 'compensate' ? parseObject<CompensationCause>(call.result) : undefined
-        return {
-          step: call.step,
-          kind: call.kind,
-          status: isStuck ? 'failing' : callStatus(call, summary.endedAtMs ?? reader.nowMs),
-          attempts: Number(call.attempts),
-          error: reasonOf(
-            isStuck
-              ? row.reason
-              : (call.failure ?? (cause?.error ? JSON.stringify(cause.error) : call.error)),
-          ),
-          beganAtMs: Number(call.began_at_ms),
-          settledAtMs: numberOrNull(call.settled_at_ms),
-          finishedAtMs: numberOrNull(call.finished_at_ms),
-          dueAtMs: numberOrNull(call.due_at_ms),
-          childId: call.kind === 'child' ? `${id}/${call.step}` : null,
-          result:
-            cause || (['message', 'child'].includes(call.kind) && call.outcome !== 'done')
-              ? null
-              : content(call.kind === 'receive' ? 'signal' : 'result', call.result),
-        }
-      }),
+    timeline: toTimeline(subject, calls.slice(0, limitOf(reader, CALLS_MAX)).reverse()),
+    latestAttempts: [
+      ...failures.map((attempt) => toAttemptView(subject, attempt)),
+      ...currentAttempt(summary, row, failures.at(-1), reader.nowMs),
+    ],
     hasEarlierCalls: calls.length > limitOf(reader, CALLS_MAX),
     signals: (await readLastSignals(reader, id)).reverse().map((signal) => ({
       name: signal.name,
@@ -117,7 +87,7 @@ export async function readSagaDetails(reader: BoundedReader, id: string): Promis
 }
 
 function actionsOf(
-  { state, waitsFor, cancelRequested, endedAtMs, parentId, isJob }: SagaSummary,
+  { state, waitsFor, cancelRequested, endedAtMs, parentId, type }: SagaSummary,
   row: DetailsRow,
   tree: JournalTree | undefined,
   awaitedSignals: readonly string[],
@@ -133,11 +103,13 @@ function actionsOf(
       ? isForward(state) && waitsFor === 'code'
       : parentId === null && Number(row.is_erased) === 0
   const applies: Record<SagaAction, boolean> = {
+    'sagas.run': state === 'scheduled',
     'sagas.retry': isOpen('sagas.retry') || isRetrying || mayGoBack,
     'sagas.skip': isOpen('sagas.skip') || isRetrying,
     'sagas.compensate': isOpen('sagas.compensate'),
     // While the saga waits for a reply, offer this action only if a parallel branch waits for a signal.
-    'sagas.signal': isForward(state) && !isJob && (waitsFor !== 'reply' || awaitedSignals.length > 0),
+    'sagas.signal':
+      isForward(state) && type === 'saga' && (waitsFor !== 'reply' || awaitedSignals.length > 0),
     'sagas.cancel': isForward(state) && !cancelRequested && Number(row.is_past_no_return) === 0,
     'sagas.abandon': endedAtMs === null,
     'sagas.purge': endedAtMs !== null,
@@ -145,15 +117,24 @@ function actionsOf(
   return (Object.keys(applies) as SagaAction[]).filter((action) => applies[action])
 }
 
-function callStatus(
-  { stage, attempts, outcome, kind, due_at_ms }: Call,
+/** Returns the attempt of a job that runs or has succeeded. Only the job's own row tells of it. */
+function currentAttempt(
+  { type, state, endedAtMs }: SagaSummary,
+  { holder, claimed_at_ms }: DetailsRow,
+  previous: FailedAttempt | undefined,
   nowMs: number,
-): TimelineEntry['status'] {
-  if (Number(stage) === STAGE.compensated) return 'compensated'
-  if (Number(stage) === STAGE.confirmed) return 'confirmed'
-  if (attempts > 0) return 'failing'
-  if (Number(stage) === STAGE.begun || (kind === 'sleep' && Number(due_at_ms) > nowMs)) return 'begun'
-  return outcome ?? 'begun'
+): AttemptView[] {
+  if (type === 'saga' || holder === null || (state !== 'running' && state !== 'completed')) return []
+  return [
+    {
+      number: (previous?.number ?? 0) + 1,
+      outcome: state === 'running' ? state : 'done',
+      beganAtMs: beginOfAttempt(Number(claimed_at_ms), previous, endedAtMs ?? nowMs),
+      endedAtMs,
+      worker: holder,
+      error: null,
+    },
+  ]
 }
 
 /** The command line reads whole journals and values. */
@@ -165,7 +146,7 @@ function readDetailsRows(reader: BoundedReader, id: string): Promise<DetailsRow[
   const { store } = reader
   const maxBytes = limitOf(reader, CONTENT_BYTES_MAX)
   return store.read(
-    sql`select incarnation, retry_id, is_erased, reason, waits, ${limited('input', maxBytes)}, ${limited('output', maxBytes)},
+    sql`select incarnation, retry_id, is_erased, reason, waits, holder, claimed_at_ms, ${limited('input', maxBytes)}, ${limited('output', maxBytes)},
       case when ${isPastNoReturn(store, sql`s`)} then 1 else 0 end as is_past_no_return from ${store.table('saga')} as s where id = ${id}`,
   )
 }
@@ -174,7 +155,7 @@ function readLastCalls(reader: BoundedReader, { incarnation }: DetailsRow): Prom
   const { store } = reader
   return store.read(
     sql`select position, stage, kind, step, outcome, ${limited('result', limitOf(reader, RESULT_BYTES_MAX))}, error, attempts, caller,
-        case when attempts > 0 then failure end as failure, due_at_ms, began_at_ms, settled_at_ms, finished_at_ms
+        case when attempts > 0 then failure end as failure, failed_attempts, due_at_ms, began_at_ms, settled_at_ms, finished_at_ms
       from ${store.table('saga_call')} where incarnation = ${incarnation} and kind <> 'seeds'
       order by begin_order desc, kind = 'job-transaction' desc, began_at_ms desc limit ${limitOf(reader, CALLS_MAX) + 1}`,
   )
@@ -194,9 +175,4 @@ function readLastSignals(reader: BoundedReader, id: string) {
       where incarnation = (select incarnation from ${store.table('saga')} where id = ${id}) and ${IS_APPLICATION_SIGNAL}
       order by number + 0 desc limit ${limitOf(reader, SIGNALS_MAX)}`,
   )
-}
-
-/** Parses a JSON object. Returns `{}` for any other text, such as the `TOO_LARGE` placeholder. */
-function parseObject<T>(text: string | null): Partial<T> {
-  return text?.startsWith('{') ? JSON.parse(text) : {}
 }

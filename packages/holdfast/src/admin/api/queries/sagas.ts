@@ -5,25 +5,31 @@ import { currentState, currentWait, statesOf } from '../../../workflows/saga/jou
 import { scopeOf } from '../../../workflows/saga/journal/rows.ts'
 import { SAGA_STATES } from '../../../workflows/saga/journal/states.ts'
 import { IS_IN_FLIGHT, IS_TIMED, inIndex } from '../../../workflows/saga/journal/tables.ts'
-import type { Page, SagaSelection, SagaState, SagaSummary, Warning } from '../model.ts'
-import { headlineSql } from '../paging/content.ts'
+import { NOUNS } from '../model/kinds.ts'
+import type { ListedSaga, Page, SagaSelection, SagaState, SagaSummary, Warning } from '../model.ts'
+import { headlineSql, limited, toContent } from '../paging/content.ts'
 import { countGroups, findKeys, mergeGroups } from '../paging/groups.ts'
 import { allOf, type BoundedReader, withCappedCounts } from '../paging/reader.ts'
 import { type PageRequest, RANGES_MAX, readPage, type Scan } from '../paging/scan.ts'
 import { BY_STORED_STATE, UNFINISHED } from './saga-counts.ts'
 import { failureOf, readSummaries, summarizeSagas } from './saga-summaries.ts'
 import { withoutHolder } from './unattended.ts'
+import { readTypes, TYPE } from './work-types.ts'
 
 export async function withoutRunner(reader: BoundedReader): Promise<Warning[]> {
   const groups = mergeGroups(reader, (await countGroups(withCappedCounts(reader), UNFINISHED)).groups, [
     'name',
   ])
-  return (await withoutHolder(reader, groups, ({ name }) => [scopeOf(name)])).map(({ key: { name } }) => ({
+  const names = (await withoutHolder(reader, groups, ({ name }) => [scopeOf(name)])).map(
+    ({ key }) => key.name,
+  )
+  const typeOf = await readTypes(reader, names)
+  return names.map((name) => ({
     kind: 'saga',
     level: 'warning',
-    subject: `saga "${name}"`,
-    found: `sagas named "${name}" have not ended, and no worker runs them`,
-    advice: 'start a worker that has this saga in its list',
+    subject: `${typeOf(name)} "${name}"`,
+    found: `${NOUNS[typeOf(name)]}s named "${name}" have not ended, and no worker runs them`,
+    advice: `start a worker that has this ${typeOf(name)} in its list`,
   }))
 }
 
@@ -31,42 +37,84 @@ export async function readSagaPage(
   reader: BoundedReader,
   filter: SagaSelection,
   request: PageRequest,
+): Promise<Page<ListedSaga>> {
+  const page = await findSagaIds(reader, filter, request)
+  return { ...page, items: await listSagasById(reader, page.items) }
+}
+
+export async function findSagaIds(
+  reader: BoundedReader,
+  filter: SagaSelection,
+  request: PageRequest,
   states?: readonly SagaState[],
-): Promise<Page<SagaSummary>> {
-  const page = await readPage(reader, await scanSagas(reader, filter, states), sql`name`, request)
-  return {
-    ...page,
-    items: await summarizeSagas(
+): Promise<Page<{ readonly id: string }>> {
+  return readPage(reader, await scanSagas(reader, filter, states), sql`name`, request)
+}
+
+export async function listSagasById(
+  reader: BoundedReader,
+  found: readonly { readonly id: string }[],
+): Promise<ListedSaga[]> {
+  return withInputStarts(
+    reader,
+    await summarizeSagas(
       reader,
-      page.items.map(({ id }) => id),
+      found.map(({ id }) => id),
     ),
-  }
+  )
+}
+
+const INPUT_START = 120
+/** `redact` needs a whole input, and a list has up to 200. */
+const REDACTED_BYTES_MAX = 16_384
+
+async function withInputStarts(reader: BoundedReader, sagas: readonly SagaSummary[]): Promise<ListedSaga[]> {
+  if (sagas.length === 0) return []
+  const { store, redact } = reader
+  const input = redact
+    ? limited('input', REDACTED_BYTES_MAX)
+    : sql.raw(`substr(input, 1, ${INPUT_START + 1}) as input`)
+  const ids = sagas.map(({ id }) => id)
+  const rows = await store.read<{ id: string; input: string | null }>(
+    sql`select id, ${input} from ${store.table('saga')} where ${store.dialect.isOneOf(sql`id`, 'text', ids)}`,
+  )
+  const inputs = new Map(rows.map((row) => [row.id, row.input]))
+  return sagas.map((saga) => {
+    const stored = inputs.get(saga.id) ?? null
+    if (stored === null) return { ...saga, inputStart: null }
+    const { text, withheld } = toContent(reader, stored, { kind: 'input', name: saga.name })
+    const start =
+      text !== null && text.length > INPUT_START ? `${text.slice(0, INPUT_START - 1).toWellFormed()}…` : text
+    return { ...saga, inputStart: { text: start, withheld } }
+  })
 }
 
 /** Lists sagas for the command line. Sorts all matches: first the stuck sagas, then the other unfinished ones. */
-export function listSagas(
+export async function listSagas(
   reader: BoundedReader,
   filter: SagaSelection,
   limit: number,
-): Promise<SagaSummary[]> {
+): Promise<ListedSaga[]> {
   const { olderThanMs } = filter
   const isOld = olderThanMs !== undefined && sql`started_at_ms < ${Math.floor(reader.nowMs - olderThanMs)}`
-  return readSummaries(
+  const sagas = await readSummaries(
     reader,
     sql`${allOf(isSelected(reader, filter), isOld)}
       order by case when phase = 'stuck' then 0 when ended_at_ms is null then 1 else 2 end, started_at_ms, id limit ${limit}`,
   )
+  return withInputStarts(reader, sagas)
 }
 
 /** Returns the filter as an SQL condition on the table alias `s`. Ignores `olderThanMs` and `search`. */
 export function isSelected(
   { store }: Pick<BoundedReader, 'store'>,
-  { ids, name, key, state, cause, waitsFor }: SagaSelection,
+  { ids, name, types, key, state, cause, waitsFor }: SagaSelection,
   states?: readonly SagaState[],
 ): Sql {
   return allOf(
     ids && store.dialect.isOneOf(sql`id`, 'text', ids),
     name !== undefined && sql`name = ${name}`,
+    types && store.dialect.isOneOf(TYPE, 'text', types),
     key !== undefined && sql`(${sql.join(rangesOfKey(key), ' or ')})`,
     state && sql`${currentState(store)} = ${state}`,
     cause !== undefined && sql`cause = ${cause}`,
@@ -101,7 +149,11 @@ export async function scanSagas(
         ? undefined
         : {
             text: search,
-            plain: ['id', 'waits'],
+            plain: ['id', 'saga_key', 'dedup_key', 'waits'],
+            exact: [
+              sql`id = ${search}`,
+              ...rangesOfKey(search).map((range) => sql`${range} and id <> ${search}`),
+            ].map((range) => allOf(range, isSelected(reader, filter, states))),
             error: shownError(reader),
             kind: 'input',
             name: 'name',
@@ -124,7 +176,7 @@ async function findRanges(
   filter: SagaSelection,
   states: readonly SagaState[] | undefined,
 ): Promise<Sql[] | undefined> {
-  const { name, key, state, waitsFor, cause } = filter
+  const { name, types, key, state, waitsFor, cause } = filter
   if (key !== undefined) {
     const { key: _, ...others } = filter
     return rangesOfKey(key).map((range) => allOf(range, isSelected(reader, others, states)))
@@ -145,12 +197,15 @@ async function findRanges(
     ...BY_STORED_STATE,
     includes: (stored) => mayMatch(stored as SagaState),
   })
+  // The ranges of other types must not be read to their end.
+  const typeOf = await readTypes(reader, types ? keys.map((one) => one.name) : [])
   const ranges = keys
-    .filter((one) => one.name === (name ?? one.name))
+    .filter((one) => one.name === (name ?? one.name) && (types?.includes(typeOf(one.name)) ?? true))
     .map((one) =>
       allOf(
         rangeOf(reader, one.state as SagaState, one.name, wanted),
         waitsFor && isSelected(reader, { waitsFor }),
+        types && isSelected(reader, { types }),
       ),
     )
   return hasMore || ranges.length > RANGES_MAX ? undefined : ranges

@@ -4,11 +4,20 @@ import { type GroupStats, readGroupStats } from '../../../messaging/queue/stats.
 import { type LeaseInfo, listLeases } from '../../../primitives/lease/list.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
-import type { BlockingSession, FailureGroup, Lag, OutboxView, ParkedView, WorkerView } from '../model.ts'
+import type {
+  BlockingSession,
+  FailureGroup,
+  KindView,
+  Lag,
+  OutboxView,
+  ParkedView,
+  WorkerView,
+} from '../model.ts'
 import { exactReader } from '../paging/reader.ts'
 import { listBlockers } from './database.ts'
 import { readOutboxes, readParkedGroups } from './delivery.ts'
 import { groupFailures } from './gave-up.ts'
+import { readKinds } from './kinds.ts'
 import { readLags } from './lag.ts'
 import { readInFlight, type SagasInFlight } from './sagas-in-flight.ts'
 import { type PreparedStatus, readPrepared, readTwoPhase, type TwoPhaseStatus } from './two-phase.ts'
@@ -25,6 +34,7 @@ interface RetriedGroup {
 }
 
 export interface Status {
+  readonly kinds: readonly KindView[]
   readonly lags: readonly Lag[]
   readonly outboxes: readonly OutboxView[]
   readonly queueGroups: readonly GroupStats[]
@@ -47,6 +57,7 @@ export async function readStatus(store: Store): Promise<Status> {
   const part = async <T>(read: () => Promise<T[]>): Promise<T[]> => (await unlessDropped(read)) ?? []
   const reader = await exactReader(store)
   return {
+    kinds: await part(() => readKinds(reader)),
     lags: await readLags((work) => part(() => work(reader))),
     outboxes: await part(() => readOutboxes(reader)),
     queueGroups: await part(() => readGroupStats(store)),

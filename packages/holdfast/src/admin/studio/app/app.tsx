@@ -16,16 +16,17 @@ import { type Read, useRead } from './use-read.ts'
 import { AuditScreen } from './views/audit.tsx'
 import { DeadLetterScreen } from './views/dead-letter.tsx'
 import { DeadLettersScreen } from './views/dead-letters.tsx'
+import { KindScreen } from './views/kind.tsx'
 import { LocksScreen } from './views/locks.tsx'
 import { Overview } from './views/now.tsx'
 import { MessageScreen, OutboxScreen } from './views/outbox.tsx'
 import { ConflictScreen, ReplicasScreen } from './views/replicas.tsx'
 import { SagaScreen } from './views/saga.tsx'
 import { SagasScreen } from './views/sagas.tsx'
+import { SchedulesScreen } from './views/schedules.tsx'
 import { SearchScreen } from './views/search.tsx'
 import { StoresPanel } from './views/stores.tsx'
 import { TwoPhaseScreen } from './views/two-phase.tsx'
-import { WorkersScreen } from './views/workers.tsx'
 
 export function App() {
   const route = useRoute()
@@ -36,8 +37,8 @@ export function App() {
   const label = stores ? `Store ${selectedStore() ?? stores[0]}: ${database?.label ?? ''}` : database?.label
   const { view, params } = route
   useLayoutEffect(() => {
-    document.title = `${SECTIONS.find((section) => section.view === view)?.title ?? 'Search'} · ${database?.name ?? 'Holdfast'}`
-  }, [view, database?.name])
+    document.title = `${SECTIONS.find((section) => section.view === view)?.title ?? params.name ?? 'Search'} · ${database?.name ?? 'Holdfast'}`
+  }, [view, params.name, database?.name])
   useLayoutEffect(() => {
     document.querySelector('main')?.focus({ preventScroll: true })
     scrollTo(0, 0)
@@ -102,8 +103,10 @@ function View({ route: { view, params }, now }: { route: AppRoute; now: Read<Now
       return id ? <DeadLetterScreen id={id} /> : <DeadLettersScreen params={params} />
     case 'sagas':
       return id ? <SagaScreen id={id} /> : <SagasScreen params={params} />
-    case 'workers':
-      return <WorkersScreen />
+    case 'kind':
+      return <KindScreen params={params} now={now.value} />
+    case 'schedules':
+      return <SchedulesScreen params={params} />
     case 'locks':
       return <LocksScreen params={params} />
     case 'two-phase':
@@ -123,7 +126,7 @@ function Navigation({ current, now }: { current: string; now: Now | undefined })
   const figures = now && statsOf(now)
   const alerts: Record<string, [Count | null | undefined, string]> = {
     'dead-letters': [figures?.deadLetters, 'Dead letters'],
-    sagas: [figures?.sagas, 'Stuck or failed sagas'],
+    sagas: [figures?.sagas, 'Stuck or failed'],
   }
   const isUnused: Record<string, boolean> = { 'two-phase': !now?.usesTwoPhase, replicas: !now?.usesReplicas }
   return (

@@ -42,11 +42,11 @@ describe.each(SETUPS)('a killed worker on $name', ({ kind, isKysely }) => {
           ['own', 'other'].map((step) => (fails ? [`compensate ${step}`, step] : [step])),
         )
         const calls = (await admin.saga(id))?.timeline.filter(({ step }) => step !== '')
-        const status = fails ? 'compensated' : 'done'
+        const done = (step: string) => ({ step, status: 'done' })
+        const compensated = fails ? ['other', 'own'] : []
         expect(calls, id).toMatchObject([
-          { step: 'own', status },
-          { step: 'other', status },
-          { step: 'last', status: 'done' },
+          ...['own', 'other', 'last'].map(done),
+          ...compensated.map((step) => ({ ...done(step), kind: 'compensate' })),
         ])
       }
     },

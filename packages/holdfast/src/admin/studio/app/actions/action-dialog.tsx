@@ -190,7 +190,7 @@ function ConfirmationStep({
         </button>
         {plan && plan.count.value > 0 && (
           <button type="button" class={isRisky ? 'danger' : 'primary'} onClick={() => onConfirm(plan)}>
-            {confirmVerb} {action === 'sagas.skip' && 'in '}
+            {confirmVerb} {verb === 'Skip step' && 'in '}
             {formatCounted(plan.count, noun)}
           </button>
         )}

@@ -12,10 +12,11 @@ interface Words {
 }
 
 export function wordsOf({ action, noun }: { action: ActionName; noun?: string | undefined }): Words {
-  return noun === 'job' ? { ...ACTION_WORDS[action], noun, ...JOB_WORDS[action] } : ACTION_WORDS[action]
+  const words = { ...ACTION_WORDS[action], ...(noun && { noun }) }
+  return noun === 'job' || noun === 'run' ? { ...words, ...JOB_WORDS[action] } : words
 }
 
-/** A job has no steps, pivot or compensations that its operator knows of. */
+/** A job, like the run of a schedule, has no steps, pivot or compensations that its operator knows of. */
 const JOB_WORDS: Partial<Record<ActionName, Partial<Words>>> = {
   'sagas.retry': { effect: 'Runs the job again, or ends the delay before its next attempt.' },
   'sagas.skip': {
@@ -44,10 +45,10 @@ export const ACTION_WORDS: Record<ActionName, Words> = {
   },
   'workers.pause': {
     verb: 'Pause',
-    noun: 'worker',
+    noun: 'kind',
     effect: 'Finishes the work in flight, and starts no more in any process. New work waits.',
   },
-  'workers.resume': { verb: 'Resume', noun: 'worker', effect: 'Continues with the work that has waited.' },
+  'workers.resume': { verb: 'Resume', noun: 'kind', effect: 'Continues with the work that has waited.' },
   'consumers.rename': {
     verb: 'Rename',
     noun: 'consumer',
@@ -119,6 +120,13 @@ export const ACTION_WORDS: Record<ActionName, Words> = {
     noun: 'dead letter',
     effect: 'Deletes the message permanently. It is never handled.',
     isRisky: true,
+  },
+  'sagas.run': {
+    verb: 'Run now',
+    confirmVerb: 'Run',
+    noun: 'saga',
+    effect: 'Ends the delay of its start. Limits still apply.',
+    isRequest: true,
   },
   'sagas.retry': {
     verb: 'Retry',

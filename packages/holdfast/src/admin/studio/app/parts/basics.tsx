@@ -1,6 +1,7 @@
 import type { ComponentChildren } from 'preact'
+import { isOwnFrame } from '../../../api/model/content.ts'
 import type { Content, ErrorView } from '../../../api/model.ts'
-import { ageOf, duration, indented } from '../format.ts'
+import { ageOf, duration, formatCounted, indented } from '../format.ts'
 import { currentRoute, href } from '../route.ts'
 import { SECTIONS } from '../sections.ts'
 
@@ -105,13 +106,32 @@ export function Payload({ content: { text, withheld } }: { content: Content }) {
 
 /** Shows a chain of causes with their stack frames, innermost first. */
 export function Causes({ error: { causes } }: { error: ErrorView }) {
-  const lines = causes.flatMap(({ name, code, message, frames }, index) => [
-    `${index === 0 ? '' : '\nwrapped in '}${name}${code === null ? '' : ` (${code})`}: ${message ?? 'hidden by your application'}`,
-    ...frames.map((frame) => `    at ${frame}`),
-  ])
   return (
     <Panel title="Error" hint="Innermost cause first">
-      <pre>{lines.join('\n')}</pre>
+      {causes.map(({ name, code, message, frames }, index) => {
+        const own = frames.filter(isOwnFrame)
+        const title = `${index === 0 ? '' : 'wrapped in '}${name}${code === null ? '' : ` (${code})`}`
+        return (
+          <div key={`${index} ${name}`} class="cause">
+            <pre>
+              {[
+                `${title}: ${message ?? 'hidden by your application'}`,
+                ...toLines(frames.filter((frame) => !isOwnFrame(frame))),
+              ].join('\n')}
+            </pre>
+            {own.length > 0 && (
+              <details>
+                <summary>{formatCounted(own.length, 'frame')} of Holdfast and Node</summary>
+                <pre>{toLines(frames).join('\n')}</pre>
+              </details>
+            )}
+          </div>
+        )
+      })}
     </Panel>
   )
+}
+
+function toLines(frames: readonly string[]): string[] {
+  return frames.map((frame) => `    at ${frame}`)
 }

@@ -14,13 +14,13 @@ interface PlotProps {
   readonly format: (value: number) => string
 }
 
-/** Plots one value for each minute since the first recorded one. Minutes without a worker are gaps. */
+/** Plots one value for each minute, for at least an hour. Nobody measures the lag while no worker runs, so its line bridges that time. */
 export function Plot({ title, history: { minutes, nowMs }, field, tone, format }: PlotProps) {
   const box = useRef<HTMLDivElement>(null)
   const values = new Map(minutes.map((minute) => [minute.atMs, minute[field]]))
   useEffect(() => {
     const element = box.current as HTMLDivElement
-    const lastMs = nowMs - (nowMs % MINUTE_MS)
+    const lastMs = minutes.at(-1)?.atMs ?? nowMs
     const length = Math.min(MINUTES, Math.max(60, (lastMs - (minutes[0]?.atMs ?? lastMs)) / MINUTE_MS + 1))
     const times = Array.from({ length }, (_, i) => lastMs - (length - 1 - i) * MINUTE_MS)
     // A canvas cannot use CSS variables, so the colours are read from the element.
@@ -43,6 +43,8 @@ export function Plot({ title, history: { minutes, nowMs }, field, tone, format }
             label: title,
             stroke: () => style.color,
             width: 1.5,
+            spanGaps: true,
+            points: { show: false },
             value: (_, value) => (value === null ? '–' : format(value)),
           },
         ],
@@ -51,7 +53,7 @@ export function Plot({ title, history: { minutes, nowMs }, field, tone, format }
           { ...axis, size: 56, values: (_, ticks) => ticks.map(format) },
         ],
       },
-      [times, times.map((atMs) => values.get(atMs) ?? null)],
+      [times, times.map((atMs) => (values.has(atMs) ? (values.get(atMs) ?? null) : 0))],
       element,
     )
     const resized = new ResizeObserver(() => plot.setSize({ width: element.clientWidth, height: HEIGHT }))
@@ -64,7 +66,7 @@ export function Plot({ title, history: { minutes, nowMs }, field, tone, format }
   return (
     <figure class={`plot ${tone}`}>
       <figcaption>
-        {title} <span class="muted">up to {format(Math.max(0, ...values.values()))}</span>
+        {title} <span class="muted">up to {format(Math.max(0, ...[...values.values()].map(Number)))}</span>
       </figcaption>
       <div ref={box} />
     </figure>

@@ -1,3 +1,4 @@
+import { NOUNS } from '../../../api/model/kinds.ts'
 import type { FailureGroup, Groups } from '../../../api/model.ts'
 import { ActionButton } from '../actions/actions.tsx'
 import { capitalized, duration } from '../format.ts'
@@ -13,7 +14,7 @@ export function FailureGroups({
   groups,
   hasMore,
   only,
-}: Groups<FailureGroup> & { only?: FailureGroup['kind'] }) {
+}: Omit<Groups<FailureGroup>, 'total'> & { only?: FailureGroup['kind'] }) {
   const rows = groups.filter(({ kind }) => kind === (only ?? kind))
   const hrefOf = (group: FailureGroup) => href(group.kind, filterOf(group))
   return (
@@ -32,7 +33,7 @@ export function FailureGroups({
           },
           {
             title: 'In',
-            cell: ({ kind, name, isJob }) => `${isJob ? 'job' : kind === 'sagas' ? 'saga' : 'topic'} ${name}`,
+            cell: ({ type, name }) => `${type ?? 'topic'} ${name}`,
           },
           { title: 'Count', kind: 'number', cell: ({ count }) => <ShareBar count={count} among={rows} /> },
           { title: 'Oldest', kind: 'number', cell: ({ oldestAgeMs }) => duration(oldestAgeMs) },
@@ -43,7 +44,7 @@ export function FailureGroups({
               <ActionButton
                 action={`${group.kind}.retry`}
                 filter={filterOf(group)}
-                noun={group.isJob ? 'job' : undefined}
+                noun={group.type === null ? undefined : NOUNS[group.type]}
               >
                 Retry all
               </ActionButton>

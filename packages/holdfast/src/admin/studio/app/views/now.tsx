@@ -4,15 +4,15 @@ import { ActionButton } from '../actions/actions.tsx'
 import { type Figures, statsOf } from '../figures.ts'
 import { amount, capitalized, duration, formatCounted } from '../format.ts'
 import { Heading, Panel, type Tone } from '../parts/basics.tsx'
-import { Plot } from '../parts/plot.tsx'
 import { Loaded } from '../parts/states.tsx'
 import { Table } from '../parts/table.tsx'
 import { href } from '../route.ts'
 import { type Read, useRead } from '../use-read.ts'
 import { FailureGroups } from './gave-up.tsx'
+import { HistoryPanel } from './history.tsx'
+import { hrefOfKind, KindsPanel } from './kinds.tsx'
 import { LockSummary } from './locks.tsx'
 import { MessageTable } from './outbox.tsx'
-import { SagaGroups } from './sagas.tsx'
 
 const TILES: readonly {
   figure: keyof Figures
@@ -39,13 +39,13 @@ const TILES: readonly {
   {
     figure: 'sagas',
     title: 'Stuck or failed',
-    meaning: 'Sagas and jobs that gave up',
+    meaning: 'Jobs and sagas that gave up',
     tone: 'bad',
   },
   {
     figure: 'retrying',
-    title: 'Retrying sagas',
-    meaning: 'Still running, but a call is failing',
+    title: 'Retrying',
+    meaning: 'Jobs and sagas whose last attempt failed',
     link: href('sagas', { state: 'retrying' }),
     tone: 'warn',
   },
@@ -78,10 +78,10 @@ export function Overview({ read }: { read: Read<Now> }) {
             {now.blockers.map((session) => (
               <Blocker key={session.id} session={session} />
             ))}
-            {now.paused.map(({ id, kind, name, pausedBy }) => (
+            {now.paused.map(({ id, type, name, pausedBy }) => (
               <div key={id} class="notice warn">
                 <p>
-                  The {kind} “{name}” was paused by {pausedBy}.
+                  The {type} “{name}” was paused by {pausedBy}.
                 </p>
                 <ActionButton action="workers.resume" filter={{ ids: [id] }} />
               </div>
@@ -89,20 +89,16 @@ export function Overview({ read }: { read: Read<Now> }) {
             {now.warnings.map((warning) => (
               <Notice key={warning.kind + warning.subject} warning={warning} />
             ))}
-            <Lags lags={now.lags.filter(isNoteworthy)} />
+            <KindsPanel lags={now.lags} />
             {now.gaveUp && (
-              <Panel title="Gave up" hint="Dead letters, stuck sagas and failed jobs">
+              <Panel title="Gave up" hint="Failed jobs, stuck sagas and dead letters, by cause">
                 <FailureGroups {...now.gaveUp} />
               </Panel>
             )}
+            <Lags lags={now.lags.filter(isNoteworthy)} />
             {Boolean(now.parked?.length) && <FailingMessages state="parked" />}
             {now.outboxes?.some(({ failing }) => failing > 0) && <FailingMessages state="blocked" />}
-            <Plots />
-            {now.sagas && (
-              <Panel title="Unfinished sagas and jobs">
-                <SagaGroups {...now.sagas} />
-              </Panel>
-            )}
+            <HistoryPanel />
             {now.locks && (
               <Panel title="Longest-held locks">
                 {now.locksNote && <p class="notice plain">{now.locksNote}</p>}
@@ -135,10 +131,11 @@ function Lags({ lags }: { lags: readonly Lag[] }) {
   )
 }
 
-function hrefOfLag({ kind, messages, sagaId }: Lag): string {
+function hrefOfLag({ kind, name, topic, messages, sagaId }: Lag): string {
   if (sagaId !== null) return href('sagas', { id: sagaId })
   if (messages !== null) return href('outbox', { state: messages })
-  return href(kind === 'two-phase' ? 'two-phase' : 'workers')
+  if (kind === 'saga' || kind === 'consumer') return hrefOfKind({ name, topic })
+  return href({ 'two-phase': 'two-phase', schedule: 'schedules', outbox: 'outbox', topic: 'outbox' }[kind])
 }
 
 /** Shows the first message of each key that a consumer or the broker keeps refusing. */
@@ -187,20 +184,6 @@ function Blocker({ session }: { session: BlockingSession }) {
         </ActionButton>
       )}
     </div>
-  )
-}
-
-function Plots() {
-  const history = useRead('history', undefined, 30_000).value
-  if (!history) return null
-  return (
-    <Panel title="History" hint="Per minute, for up to 24 hours">
-      <div class="plots">
-        <Plot title="Handled" history={history} field="handled" tone="busy" format={amount} />
-        <Plot title="Failures" history={history} field="failed" tone="bad" format={amount} />
-        <Plot title="Lag of messages" history={history} field="lagMs" tone="warn" format={duration} />
-      </div>
-    </Panel>
   )
 }
 

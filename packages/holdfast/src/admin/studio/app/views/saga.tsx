@@ -1,12 +1,14 @@
+import { NOUNS } from '../../../api/model/kinds.ts'
 import type { SagaDeadLetter, SagaDetailsView } from '../../../api/model.ts'
 import { ActionButton, Remedies } from '../actions/actions.tsx'
-import { capitalized } from '../format.ts'
+import { capitalized, duration } from '../format.ts'
 import { Breadcrumb, Causes, Facts, Headline, Panel, Payload, Time, type Tone } from '../parts/basics.tsx'
 import { Empty, Loaded } from '../parts/states.tsx'
 import { href } from '../route.ts'
 import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
+import { Attempts } from './attempts.tsx'
 import { MessageTable } from './outbox.tsx'
-import { statusOf, WAITS } from './sagas.tsx'
+import { statusOf, WAITS } from './saga-states.tsx'
 import { SagaTimeline } from './timeline.tsx'
 
 export function SagaScreen({ id }: { id: string }) {
@@ -17,7 +19,7 @@ export function SagaScreen({ id }: { id: string }) {
       <Loaded
         read={read}
         absent={
-          <Empty title="This saga or job does not exist">
+          <Empty title="This job or saga does not exist">
             It was never started, or it has ended and was deleted.
           </Empty>
         }
@@ -30,7 +32,7 @@ export function SagaScreen({ id }: { id: string }) {
 
 function Details({ saga }: { saga: SagaDetailsView }) {
   const { id, waitsFor, parentId, actions, deadLetters } = saga
-  const noun = saga.isJob ? 'job' : 'saga'
+  const noun = NOUNS[saga.type]
   // Hide replies here, because the timeline already shows them as the results of their calls.
   const signals = saga.signals.filter(({ name }) => !name.startsWith('reply:'))
   return (
@@ -38,12 +40,13 @@ function Details({ saga }: { saga: SagaDetailsView }) {
       <Headline {...headlineOf(saga)}>
         <Facts
           facts={{
-            [capitalized(noun)]: saga.name,
+            [capitalized(saga.type)]: <a href={href('kind', { name: saga.name })}>{saga.name}</a>,
             Key: saga.key && <a href={href('sagas', { key: saga.key })}>{saga.key}</a>,
             'Waits for': waitsFor && WAITS[waitsFor],
-            Started: <Time atMs={saga.startedAtMs} />,
+            Created: <Time atMs={saga.startedAtMs} />,
             Due: saga.dueAtMs ? <Time atMs={saga.dueAtMs} /> : null,
             Ended: saga.endedAtMs && <Time atMs={saga.endedAtMs} />,
+            Duration: saga.durationMs === null ? null : duration(saga.durationMs),
             Parent: parentId && <a href={href('sagas', { id: parentId })}>{parentId}</a>,
             Cancellation: saga.cancelRequested ? 'requested' : null,
           }}
@@ -66,16 +69,16 @@ function Details({ saga }: { saga: SagaDetailsView }) {
             noun={noun}
             actions={actions}
             signalName={saga.awaitedSignals[0]}
-            steps={saga.timeline.flatMap(({ step }) => step || [])}
+            steps={saga.type === 'saga' ? [...new Set(saga.timeline.flatMap(({ step }) => step || []))] : []}
             isSettled={saga.endedAtMs !== null && saga.cause === null}
           />
         </Panel>
       )}
-      {saga.error && <Causes error={saga.error} />}
       <div class="pair uneven">
-        <Panel title="Timeline" hint={saga.hasEarlierCalls ? 'Earlier calls are not shown' : ''}>
-          <SagaTimeline saga={saga} />
-        </Panel>
+        <div class="stack">
+          <Story saga={saga} />
+          {saga.error && <Causes error={saga.error} />}
+        </div>
         <div class="stack">
           {saga.input && (
             <Panel title="Input">
@@ -99,6 +102,36 @@ function Details({ saga }: { saga: SagaDetailsView }) {
           ))}
         </div>
       </div>
+    </>
+  )
+}
+
+/** The attempts of a job are its only call, so its timeline has just its transactions and its `onFailure`. */
+function Story({ saga }: { saga: SagaDetailsView }) {
+  const { type, timeline, latestAttempts, hasEarlierCalls } = saga
+  const entries =
+    type === 'saga'
+      ? timeline
+      : timeline.filter(({ kind }) => kind === 'job-transaction' || kind === 'compensate')
+  return (
+    <>
+      {type !== 'saga' && (
+        <Panel
+          title="Attempts"
+          hint={(latestAttempts[0]?.number ?? 1) > 1 ? 'Earlier attempts are not kept' : ''}
+        >
+          {latestAttempts.length === 0 ? (
+            <Empty title="No attempt is recorded" />
+          ) : (
+            <Attempts attempts={latestAttempts} />
+          )}
+        </Panel>
+      )}
+      {(type === 'saga' || entries.length > 0) && (
+        <Panel title="Timeline" hint={hasEarlierCalls ? 'Earlier calls are not shown' : ''}>
+          <SagaTimeline saga={saga} entries={entries} />
+        </Panel>
+      )}
     </>
   )
 }

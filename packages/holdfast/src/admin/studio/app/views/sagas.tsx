@@ -1,55 +1,48 @@
-import { isForward } from '../../../../workflows/saga/journal/states.ts'
+import { isForward, SAGA_STATES } from '../../../../workflows/saga/journal/states.ts'
+import { NOUNS } from '../../../api/model/kinds.ts'
 import type {
-  Groups,
+  KindView,
+  ListedSaga,
   SagaAction,
-  SagaGroup,
   SagaSelection,
   SagaState,
   SagaSummary,
-  SagaWait,
 } from '../../../api/model.ts'
+import { ActionButton } from '../actions/actions.tsx'
 import { Bulk } from '../actions/bulk.tsx'
 import { amount, duration, sum } from '../format.ts'
-import { Badge, Heading, Time, type Tone } from '../parts/basics.tsx'
-import { ShareBar } from '../parts/charts.tsx'
+import { Heading, Time } from '../parts/basics.tsx'
 import { AGES, Chips, FilterChoice, SearchBox } from '../parts/filters.tsx'
 import { Loaded } from '../parts/states.tsx'
-import { Pager, type Selection, Table } from '../parts/table.tsx'
-import { href, type Params, queryOf } from '../route.ts'
+import { type Column, Pager, type Selection, Table } from '../parts/table.tsx'
+import { href, hrefWith, type Params, queryOf } from '../route.ts'
 import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
-
-const STATES: Record<SagaState, { title: string; tone: Tone; actions: readonly SagaAction[] }> = {
-  stuck: { title: 'Stuck', tone: 'bad', actions: ['sagas.retry', 'sagas.skip', 'sagas.compensate'] },
-  scheduled: { title: 'Scheduled', tone: 'plain', actions: ['sagas.signal', 'sagas.cancel'] },
-  queued: { title: 'Queued', tone: 'plain', actions: ['sagas.signal', 'sagas.cancel'] },
-  running: { title: 'Running', tone: 'busy', actions: ['sagas.signal', 'sagas.cancel'] },
-  retrying: { title: 'Retrying', tone: 'warn', actions: ['sagas.retry', 'sagas.cancel'] },
-  waiting: { title: 'Waiting', tone: 'plain', actions: ['sagas.signal', 'sagas.cancel'] },
-  compensating: { title: 'Compensating', tone: 'warn', actions: [] },
-  completed: { title: 'Completed', tone: 'good', actions: ['sagas.purge'] },
-  failed: { title: 'Failed', tone: 'plain', actions: ['sagas.purge'] },
-  cancelled: { title: 'Cancelled', tone: 'plain', actions: ['sagas.purge'] },
-}
-
-/** The label of each reason for waiting, most urgent first. */
-export const WAITS: Record<SagaWait, string> = {
-  retry: 'a retry',
-  code: 'matching code',
-  reply: 'a reply',
-  signal: 'a signal',
-  child: 'a child saga',
-  timer: 'a timer',
-}
-
-type SagaStatusFields = Pick<SagaSummary, 'state'> & Partial<Pick<SagaSummary, 'cause'>>
-
-export function statusOf(saga: SagaStatusFields): { title: string; tone: Tone } {
-  const { state, cause } = saga
-  if (state === 'failed' && cause) return { title: 'Failed', tone: 'bad' }
-  return STATES[state]
-}
+import { STATES, StatusBadge, USUAL_STATES, WAITS } from './saga-states.tsx'
 
 export function SagasScreen({ params }: { params: Params }) {
+  const kinds = useRead('kinds').value?.filter(({ type }) => type !== 'consumer') ?? []
+  const kind = kinds.find(({ name }) => name === params.name)
+  return (
+    <>
+      <Heading title="Jobs and sagas">
+        Newest first. Open one to see its attempts or its timeline.{' '}
+        {kind && <a href={href('kind', { name: kind.name })}>Show the charts and limits of {kind.name}</a>}
+      </Heading>
+      <SagaList params={params} kinds={kinds} />
+    </>
+  )
+}
+
+/** With `isOfOneKind`, the name is part of the page, and no filter. */
+export function SagaList({
+  params,
+  kinds,
+  isOfOneKind,
+}: {
+  params: Params
+  kinds: readonly KindView[]
+  isOfOneKind?: true
+}) {
   const query = queryOf<SagaSelection>(params, [
     'state',
     'waitsFor',
@@ -60,111 +53,136 @@ export function SagasScreen({ params }: { params: Params }) {
     'search',
   ])
   const sagas = useRead('sagas', query, params.search ? SEARCH_POLL_MS : undefined)
-  const groups = useRead('sagaGroups').value?.groups
-  const countOf = (state: string) =>
-    groups && amount(sum(groups.filter((group) => group.state === state).map(({ count }) => count)))
+  const selected = kinds.filter(({ name }) => name === (params.name || name))
+  const countOf = (state: SagaState) => sum(selected.flatMap(({ counts }) => counts[state] ?? []))
+  const tabs = SAGA_STATES.filter(
+    (state) => USUAL_STATES.includes(state) || state === params.state || countOf(state).value > 0,
+  )
+  // A single page shows all that match, so its rows know better than the kinds.
+  const { items = [], next = null } = sagas.value ?? {}
+  const noun = nounOf(items.length > 0 && next === null && !params.after ? items : selected)
   return (
-    <>
-      <Heading title="Sagas and jobs">
-        Operations of several steps, and background jobs, newest first. Open one to see its timeline.
-      </Heading>
-      <div class="tabs">
-        <a href={href('sagas')} aria-current={!params.state}>
-          All
-        </a>
-        {Object.entries(STATES).map(([state, { title }]) => (
-          <a key={state} href={href('sagas', { state })} aria-current={state === params.state}>
-            {title} <span class="muted">{countOf(state)}</span>
+    <section class="panel" aria-label="List">
+      <div class="filters">
+        <div class="tabs">
+          <a href={hrefWith({ state: undefined })} aria-current={!params.state}>
+            All
           </a>
-        ))}
+          {tabs.map((state) => (
+            <a key={state} href={hrefWith({ state })} aria-current={state === params.state}>
+              {STATES[state].title} <span class="muted">{selected.length > 0 && amount(countOf(state))}</span>
+            </a>
+          ))}
+        </div>
       </div>
-      <section class="panel">
-        <div class="filters">
-          <SearchBox label="Filter by id, reason or input" value={params.search} />
+      <div class="filters">
+        <SearchBox label="Filter by id, key, error or input" value={params.search} />
+        {(params.waitsFor || selected.some(({ type }) => type === 'saga')) && (
           <FilterChoice name="waitsFor" label="Waits for" options={WAITS} />
+        )}
+        {!isOfOneKind && (
           <FilterChoice
             name="name"
             label="Name"
-            options={Object.fromEntries(groups?.map(({ name }) => [name, name]) ?? [])}
+            options={Object.fromEntries(kinds.map(({ name }) => [name, name]))}
           />
-          <FilterChoice name="olderThanMs" label="Older than" options={AGES} />
-          <Chips names={['cause', 'key']} />
-        </div>
-        <Loaded read={sagas}>
-          {(page) => (
-            <>
-              <Bulk
-                noun={nounOf(page.items, params)}
-                page={page}
-                filter={query.filter}
-                actions={actionsFor(page.items)}
-              >
-                {(selection) => <SagaTable sagas={page.items} selection={selection} />}
-              </Bulk>
-              <Pager page={page} noun={nounOf(page.items, params)} />
-            </>
-          )}
-        </Loaded>
-      </section>
-    </>
+        )}
+        <FilterChoice name="olderThanMs" label="Older than" options={AGES} />
+        <Chips names={['cause', 'key']} />
+      </div>
+      <Loaded read={sagas}>
+        {(page) => (
+          <>
+            <Bulk noun={noun} page={page} filter={query.filter} actions={actionsFor(page.items)}>
+              {(selection) => (
+                <SagaTable sagas={page.items} selection={selection} showsNames={!params.name} />
+              )}
+            </Bulk>
+            <Pager page={page} noun={noun} />
+          </>
+        )}
+      </Loaded>
+    </section>
   )
 }
 
-/** Without a name, further pages may have sagas too. */
-function nounOf([first]: readonly SagaSummary[], { name }: Params): string {
-  return name && first?.isJob ? 'job' : 'saga'
+/** Returns a word that is true of all these types. */
+function nounOf(typed: readonly Pick<KindView, 'type'>[]): string {
+  const [only, ...others] = new Set(typed.map(({ type }) => type))
+  return only === undefined || only === 'consumer' || others.length > 0 ? 'item' : NOUNS[only]
 }
 
 function actionsFor(sagas: readonly SagaSummary[]): SagaAction[] {
   const shown = Object.entries(STATES).filter(([state]) => sagas.some((saga) => saga.state === state))
-  const maySignal = sagas.some(({ state, waitsFor }) => isForward(state) && waitsFor !== 'reply')
+  const maySignal = sagas.some(
+    ({ type, state, waitsFor }) => type === 'saga' && isForward(state) && waitsFor !== 'reply',
+  )
   const retry: SagaAction[] = sagas.some(({ cause }) => cause !== null) ? ['sagas.retry'] : []
   const offered = new Set([...retry, ...shown.flatMap(([, { actions }]) => actions)])
-  return [...offered].filter((action) => action !== 'sagas.signal' || maySignal)
+  if (!maySignal) offered.delete('sagas.signal')
+  if (sagas.every(({ type }) => type !== 'saga')) offered.delete('sagas.compensate')
+  return [...offered]
 }
 
-export function SagaGroups({ groups, hasMore }: Groups<SagaGroup>) {
-  const urgency = ({ state }: SagaGroup) => Object.keys(STATES).indexOf(state)
-  const hrefOf = ({ name, state }: SagaGroup) => href('sagas', { name, state })
+interface SagaTableProps {
+  readonly sagas: readonly ListedSaga[]
+  readonly selection?: Selection
+  readonly showsNames?: boolean
+}
+
+/** A column appears only if a row has a value for it. */
+export function SagaTable({ sagas, selection, showsNames = true }: SagaTableProps) {
+  const columns: Column<ListedSaga>[] = [
+    { title: 'Id', kind: 'id', cell: ({ id }) => <span title={id}>{shortened(id)}</span> },
+    { title: 'State', cell: (saga) => <StatusBadge saga={saga} /> },
+    { title: 'Name', cell: ({ name }) => (showsNames ? name : null) },
+    { title: 'Key', cell: ({ key }) => key },
+    { title: 'Input', kind: 'text', cell: (saga) => <InputAndProblem saga={saga} /> },
+    { title: 'Attempts', kind: 'number', cell: ({ attempts }) => attempts || null },
+    {
+      title: 'Duration',
+      kind: 'number',
+      cell: ({ durationMs }) => (durationMs === null ? null : duration(durationMs)),
+    },
+    { title: 'Created', kind: 'number', cell: ({ startedAtMs }) => <Time atMs={startedAtMs} /> },
+    { title: 'Next', kind: 'number', hint: 'When it runs next', cell: nextTime },
+    { title: 'Action', kind: 'action', cell: runButton },
+  ]
   return (
-    <div class="groups">
+    <div class="dense">
       <Table
-        rows={groups.toSorted((a, b) => urgency(a) - urgency(b))}
-        idOf={hrefOf}
-        hrefOf={hrefOf}
-        empty="No unfinished sagas or jobs"
-        columns={[
-          { title: 'Name', kind: 'text', cell: ({ name }) => name },
-          { title: 'State', cell: (group) => <StatusBadge {...group} /> },
-          { title: 'Count', kind: 'number', cell: ({ count }) => <ShareBar count={count} among={groups} /> },
-          { title: 'Oldest', kind: 'number', cell: ({ oldestAgeMs }) => duration(oldestAgeMs) },
-        ]}
+        rows={sagas}
+        selection={selection}
+        idOf={({ id }) => id}
+        hrefOf={({ id }) => href('sagas', { id })}
+        empty="Nothing matches"
+        columns={columns.filter(({ cell }) => sagas.some((saga) => cell(saga) !== null))}
       />
-      {hasMore && <p class="note">Further groups exist.</p>}
     </div>
   )
 }
 
-export function SagaTable({ sagas, selection }: { sagas: readonly SagaSummary[]; selection?: Selection }) {
-  return (
-    <Table
-      rows={sagas}
-      selection={selection}
-      idOf={({ id }) => id}
-      hrefOf={({ id }) => href('sagas', { id })}
-      empty="No sagas or jobs match"
-      columns={[
-        { title: 'Id', kind: 'id', cell: ({ id }) => id },
-        { title: 'Why', kind: 'text', cell: ({ why }) => why },
-        { title: 'State', cell: (saga) => <StatusBadge {...saga} /> },
-        { title: 'Name', cell: ({ name, isJob }) => `${isJob ? 'job' : 'saga'} ${name}` },
-        { title: 'Started', kind: 'number', cell: ({ startedAtMs }) => <Time atMs={startedAtMs} /> },
-      ]}
-    />
-  )
+/** A generated id says little, and ids of one moment may differ only at their end. */
+function shortened(id: string): string {
+  return /^[\w-]{26,}$/.test(id) ? `${id.slice(0, 6)}…${id.slice(-6)}` : id
 }
 
-function StatusBadge(status: SagaStatusFields) {
-  const { title, tone } = statusOf(status)
-  return <Badge tone={tone}>{title}</Badge>
+function nextTime({ state, dueAtMs }: ListedSaga) {
+  return dueAtMs === null || state === 'queued' ? null : <Time atMs={dueAtMs} />
+}
+
+function runButton({ id, state, type }: ListedSaga) {
+  return state === 'scheduled' ? (
+    <ActionButton action="sagas.run" filter={{ ids: [id] }} noun={NOUNS[type]} />
+  ) : null
+}
+
+function InputAndProblem({ saga: { inputStart, problem } }: { saga: ListedSaga }) {
+  const withheld = inputStart?.withheld === 'too-large' ? 'too large to show here' : 'hidden'
+  return (
+    <>
+      {inputStart && <code class="input">{inputStart.text ?? withheld}</code>}
+      {problem && <span class="problem">{problem}</span>}
+    </>
+  )
 }

@@ -24,7 +24,7 @@ export function SearchScreen({ text }: { text: string }) {
         {({ sagas, deadLetters, messages, locks, notes }) => (
           <>
             {sagas.length > 0 && (
-              <Panel title="Sagas and jobs" tools={all('sagas')}>
+              <Panel title="Jobs and sagas" tools={all('sagas')}>
                 <SagaTable sagas={sagas} />
               </Panel>
             )}
@@ -69,8 +69,8 @@ export function SearchScreen({ text }: { text: string }) {
             )}
             {!events.status && [sagas, deadLetters, messages, locks, events.items].flat().length === 0 && (
               <Empty title="Nothing found">
-                The search covers sagas, dead letters, waiting messages and locks. Handled events are found by
-                their exact key, while the queue in the database retains them.
+                The search covers jobs, sagas, dead letters, waiting messages and locks. Handled events are
+                found by their exact key, while the queue in the database retains them.
               </Empty>
             )}
             {notes.map((note) => (

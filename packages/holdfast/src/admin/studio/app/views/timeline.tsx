@@ -4,6 +4,7 @@ import { Payload, Time, type Tone } from '../parts/basics.tsx'
 import { Bar } from '../parts/charts.tsx'
 import { Empty } from '../parts/states.tsx'
 import { href } from '../route.ts'
+import { Attempts } from './attempts.tsx'
 
 const STATUS: Record<TimelineEntry['status'], [string, Tone]> = {
   begun: ['in progress', 'busy'],
@@ -11,23 +12,35 @@ const STATUS: Record<TimelineEntry['status'], [string, Tone]> = {
   done: ['done', 'good'],
   refused: ['refused, without effect', 'warn'],
   failed: ['failed, effect unknown', 'bad'],
-  compensated: ['compensated', 'plain'],
-  confirmed: ['confirmed', 'good'],
+  decided: ['', 'plain'],
 }
 
-export function SagaTimeline({ saga }: { saga: SagaDetailsView }) {
-  if (saga.timeline.length === 0) return <Empty title="No calls are recorded" />
+export function SagaTimeline({
+  saga,
+  entries,
+}: {
+  saga: SagaDetailsView
+  entries: readonly TimelineEntry[]
+}) {
+  if (entries.length === 0) return <Empty title="No calls are recorded" />
   return (
     <ol class="timeline">
-      {saga.timeline.map((entry) => (
+      {entries.map((entry) => (
         <Call key={`${entry.kind} ${entry.step}`} entry={entry} saga={saga} />
       ))}
     </ol>
   )
 }
 
+function titleOf({ step, kind, status }: TimelineEntry, { type }: SagaDetailsView): string {
+  if (status === 'decided') return `Began to ${kind}`
+  return type === 'saga' && (kind === 'compensate' || kind === 'confirm')
+    ? `${capitalized(kind)} ${step}`
+    : step
+}
+
 function Call({ entry, saga }: { entry: TimelineEntry; saga: SagaDetailsView }) {
-  const { step, kind, attempts, error, beganAtMs, dueAtMs, childId, result } = entry
+  const { kind, attempts, failedAttempts, error, beganAtMs, dueAtMs, childId, result } = entry
   const [status, tone] = STATUS[entry.status]
   const lastMs = saga.endedAtMs ?? saga.nowMs
   const endMs = entry.settledAtMs ?? lastMs
@@ -35,7 +48,7 @@ function Call({ entry, saga }: { entry: TimelineEntry; saga: SagaDetailsView }) 
   return (
     <li class={tone}>
       <div>
-        <b>{step || (saga.isJob ? 'End' : capitalized(kind))}</b>
+        <b>{titleOf(entry, saga)}</b>
         <span class="muted">
           {kind === 'pivot' && 'pivot (the point of no return) · '}
           {status}
@@ -54,6 +67,12 @@ function Call({ entry, saga }: { entry: TimelineEntry; saga: SagaDetailsView }) 
             <Payload content={result} />
           </details>
         )}
+        {failedAttempts.length > 0 && (
+          <details>
+            <summary>Attempts</summary>
+            <Attempts attempts={failedAttempts} />
+          </details>
+        )}
         {error && <p class="notice">{capitalized(error)}</p>}
       </div>
       <Bar
@@ -62,7 +81,7 @@ function Call({ entry, saga }: { entry: TimelineEntry; saga: SagaDetailsView }) 
         title={`Began ${duration(beganAtMs - saga.startedAtMs)} after the start`}
       />
       <span class="muted" title="Duration of the call">
-        {duration(endMs - beganAtMs)}
+        {endMs > beganAtMs && duration(endMs - beganAtMs)}
       </span>
     </li>
   )

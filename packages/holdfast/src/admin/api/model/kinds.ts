@@ -1,0 +1,27 @@
+/** The words and the figures of a kind, which the studio and the command line share. */
+import type { Lag } from './lag.ts'
+import type { WorkType } from './sagas.ts'
+import type { WorkerView } from './work.ts'
+
+/** What one item of each type is called. */
+export const NOUNS: Readonly<Record<WorkType, string>> = { job: 'job', saga: 'saga', schedule: 'run' }
+
+/** Returns the lags of one kind, in their given order. */
+export function lagsOf({ type, id, name }: WorkerView, lags: readonly Lag[]): Lag[] {
+  return lags.filter((lag) =>
+    type === 'consumer'
+      ? lag.kind === 'consumer' && `inbox/${lag.name}/${lag.topic}` === id
+      : lag.name === name && (lag.kind === 'saga' || (lag.kind === 'schedule' && type === 'schedule')),
+  )
+}
+
+/** Returns phrases such as `2 per key`. Omits the limit of a worker if the overall limit is reached first. */
+export function describeLimits({ limits }: WorkerView, printDuration: (ms: number) => string): string[] {
+  const { concurrency = Infinity, concurrencyPerKey, concurrencyPerWorker = Infinity, rate } = limits
+  return [
+    concurrency < Infinity && `${concurrency} at once`,
+    concurrencyPerKey !== undefined && `${concurrencyPerKey} per key`,
+    concurrencyPerWorker < concurrency && `${concurrencyPerWorker} per worker`,
+    rate !== undefined && `${rate.limit} per ${printDuration(rate.perMs)}`,
+  ].filter((phrase) => phrase !== false)
+}

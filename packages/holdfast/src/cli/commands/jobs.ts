@@ -1,0 +1,95 @@
+import { isHoldfastError } from '../../core/errors/errors.ts'
+import { CliError } from '../cli-error.ts'
+import { type Command, EXIT } from '../command.ts'
+import { STORE_OPTIONS } from '../open-store.ts'
+import { bulkOptions } from '../sagas/filters.ts'
+import { actOnOneSaga, bulkCommand, listCommand, purgeSagas, showSaga } from '../sagas/shared-commands.ts'
+import { DRY_RUN } from '../with-admin.ts'
+
+const commands: readonly Command[] = [
+  listCommand('job', [
+    { line: 'holdfast jobs list --key customer-17', does: 'list the jobs of one key' },
+    { line: 'holdfast jobs list --name send-mail --state retrying', does: 'see why jobs keep failing' },
+  ]),
+  {
+    name: 'jobs show',
+    summary: 'show the attempts of one job and the reason for its state',
+    positionals: ['ID'],
+    options: STORE_OPTIONS,
+    examples: [
+      { line: 'holdfast jobs show mail-17', does: 'show the time, worker and error of each attempt' },
+    ],
+    run: showSaga,
+  },
+  bulkCommand('job', {
+    name: 'jobs run',
+    summary: 'end the delay of scheduled jobs',
+    request: () => ({ action: 'sagas.run' }),
+    done: 'ended the delay of',
+    examples: [{ line: 'holdfast jobs run --name remind --key customer-17', does: 'send a reminder now' }],
+  }),
+  bulkCommand('job', {
+    name: 'jobs retry',
+    summary: 'run failed jobs again, or end the delay before the next attempt',
+    request: () => ({ action: 'sagas.retry' }),
+    done: 'requested a retry of',
+    examples: [
+      { line: 'holdfast jobs retry mail-17', does: 'retry one job' },
+      { line: 'holdfast jobs retry --state retrying', does: 'end the delays after an outage' },
+    ],
+  }),
+  bulkCommand('job', {
+    name: 'jobs cancel',
+    summary: 'abort jobs, or keep them from beginning',
+    request: () => ({ action: 'sagas.cancel' }),
+    done: 'requested the cancellation of',
+    examples: [
+      { line: 'holdfast jobs cancel --name remind --dry-run', does: 'list the jobs that would be cancelled' },
+    ],
+  }),
+  {
+    name: 'jobs skip',
+    summary: 'treat the failing attempt of a job, or of its onFailure, as done',
+    positionals: ['ID'],
+    options: { ...STORE_OPTIONS, 'dry-run': DRY_RUN },
+    examples: [{ line: 'holdfast jobs skip mail-17', does: 'continue after you have done the work by hand' }],
+    run: (invocation) =>
+      actOnOneSaga(invocation, { action: 'sagas.skip' }, 'skipped the failed attempt', 'job'),
+  },
+  {
+    name: 'jobs abandon',
+    summary: 'end a job at once, without a worker and without its onFailure',
+    positionals: ['ID'],
+    options: { ...STORE_OPTIONS, 'dry-run': DRY_RUN },
+    examples: [{ line: 'holdfast jobs abandon mail-17', does: 'end a job whose code no longer exists' }],
+    run: (invocation) => actOnOneSaga(invocation, { action: 'sagas.abandon' }, 'abandoned', 'job'),
+  },
+  {
+    name: 'jobs purge',
+    summary: 'delete jobs that have ended',
+    positionals: ['ID...?'],
+    options: bulkOptions('job'),
+    examples: [
+      {
+        line: 'holdfast jobs purge --state completed --older-than 7d',
+        does: 'delete only jobs that succeeded',
+      },
+    ],
+    run: (invocation) => purgeSagas(invocation, 'job'),
+  },
+]
+
+export const jobCommands = commands.map(
+  (command): Command => ({ ...command, run: (invocation) => command.run(invocation).catch(rethrowForJobs) }),
+)
+
+/** The engine calls everything a saga, and cannot know the type of an id that it does not find. */
+function rethrowForJobs(error: unknown): never {
+  if (!isHoldfastError(error, 'SAGA_NOT_FOUND')) throw error
+  throw new CliError(
+    error.code,
+    EXIT.problem,
+    `there is no job "${error.details.sagaId}"; check the id and the store`,
+    { cause: error },
+  )
+}

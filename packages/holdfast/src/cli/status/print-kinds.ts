@@ -1,0 +1,60 @@
+import stringWidth from 'string-width'
+import { describeLimits, lagsOf } from '../../admin/api/model/kinds.ts'
+import type { Count, KindView, Lag } from '../../admin/api/model.ts'
+import { printAge } from '../../core/text/print-age.ts'
+import { SAGA_STATES } from '../../workflows/saga/journal/states.ts'
+import { alignColumns } from '../text-table.ts'
+
+const WIDTH = 80
+const NOTHING = '-'
+
+interface Column {
+  readonly title: string
+  readonly isText?: true
+  cell(kind: KindView): string
+}
+
+/** Prints a row for each kind. Empty columns are left out, and those that do not fit continue in a further table. */
+export function printKinds(kinds: readonly KindView[], lags: readonly Lag[]): string[] {
+  if (kinds.length === 0) return []
+  const sum = (values: readonly number[]) => values.reduce((total, value) => total + value, 0)
+  const counts = SAGA_STATES.map(
+    (state): Column => ({ title: state, cell: (kind) => printCount(kind.counts[state]) }),
+  )
+  const others: Column[] = [
+    { title: 'lag', cell: (kind) => lagsOf(kind, lags).map(({ lagMs }) => printAge(lagMs))[0] ?? NOTHING },
+    { title: 'workers', cell: ({ processes, pausedBy }) => (pausedBy === null ? `${processes}` : 'paused') },
+    {
+      title: 'last 30 min',
+      isText: true,
+      cell: ({ recent: { handled, failed } }) =>
+        sum([...handled, ...failed]) === 0 ? NOTHING : `${sum(handled)} done, ${sum(failed)} failed`,
+    },
+    { title: 'limits', isText: true, cell: (kind) => describeLimits(kind, printAge).join(', ') || NOTHING },
+  ]
+  const tables: Column[][] = [[]]
+  for (const column of [...counts, ...others].filter(({ cell }) =>
+    kinds.some((kind) => cell(kind) !== NOTHING),
+  )) {
+    const last = tables.at(-1) as Column[]
+    if (last.length === 0 || printTable(kinds, [...last, column]).every((line) => stringWidth(line) <= WIDTH))
+      last.push(column)
+    else tables.push([column])
+  }
+  return tables.flatMap((columns) => ['', ...printTable(kinds, columns)]).slice(1)
+}
+
+function printTable(kinds: readonly KindView[], columns: readonly Column[]): string[] {
+  const nameOf = ({ type, name, topic }: KindView) => `${type} ${name}${topic === null ? '' : `/${topic}`}`
+  return alignColumns(
+    [
+      ['work', ...columns.map(({ title }) => title)],
+      ...kinds.map((kind) => [nameOf(kind), ...columns.map(({ cell }) => cell(kind))]),
+    ],
+    columns.flatMap(({ isText }, i) => (isText ? [] : i + 1)),
+  )
+}
+
+function printCount(count: Count | undefined): string {
+  return count === undefined ? NOTHING : `${count.value}${count.isCapped ? '+' : ''}`
+}
