@@ -3,6 +3,7 @@ import type pg from 'pg'
 /** Row `i` has the timestamp `START_MS + i`. */
 export const START_MS = 1_700_000_000_000
 
+const JOB_KINDS = 10
 const PAYLOAD = `'{"order":"order-' || i || '","card":"4242","note":"' || repeat(md5(i::text), 4) || '"}'`
 
 /**
@@ -29,6 +30,16 @@ export async function fill(pool: pg.Pool, rows: number): Promise<void> {
         from generate_series(1, ${rows / 10}) as i;
       insert into holdfast.holdfast_saga_call (incarnation, position, begin_order, stage, kind, step, ids_drawn, outcome, attempts, failures, began_at_ms)
         select i, n, n, 1, 'step', 'step-' || n, 0, 'done', 0, 0, ${START_MS} + i from generate_series(1, ${rows / 10}) as i, generate_series(1, 3) as n`),
+    pool.query(`insert into holdfast.holdfast_saga (id, incarnation, name, kind, saga_key, phase, begun,
+          started_at_ms, due_at_ms, claimed_at_ms, ended_at_ms, input, retention_ms)
+        select 'job-' || i, ${rows} + i, 'job-' || i % ${JOB_KINDS}, 'job', 'customer-' || i, case when is_done then 'completed' else 'forward' end,
+          is_done::int, ${START_MS} + i, case when is_done then null when i % 7 = 0 then ${2 * START_MS} else ${START_MS} + i end,
+          case when is_done then ${START_MS} + i end, case when is_done then ${START_MS} + i + 5 end, ${PAYLOAD}, ${START_MS}
+        from generate_series(1, ${rows}) as i, lateral (select i <= ${rows * 0.8} as is_done) as d;
+      insert into holdfast.holdfast_saga_runner (name, owner, kind) select 'job-' || k, '', 'job' from generate_series(0, ${JOB_KINDS - 1}) as k;
+      insert into holdfast.holdfast_history (at_ms, scope, handled, failed, longest_wait)
+        select (${Math.floor(Date.now() / 60_000)}::bigint - m) * 60000, case when k < 0 then '' else 'saga/job-' || k end, 100, 1, 0
+        from generate_series(1, 1440) as m, generate_series(-1, ${JOB_KINDS - 1}) as k`),
   ])
   await pool.query('vacuum analyze')
   await pool.query('checkpoint')
@@ -44,12 +55,11 @@ export const VIEWS: Readonly<Record<string, Read>> = {
   'outbox and queue': ['delivery'],
   'ready messages': ['messages', { filter: { state: 'ready' } }],
   'gave up': ['gaveUp'],
-  workers: ['workers'],
+  kinds: ['kinds'],
   schedules: ['schedules'],
   history: ['history'],
   fences: ['fences'],
   'dead letters': ['deadLetters'],
-  'saga groups': ['sagaGroups'],
   sagas: ['sagas'],
   'one saga': ['saga', 'order-7'],
   locks: ['locks'],
@@ -58,6 +68,7 @@ export const VIEWS: Readonly<Record<string, Read>> = {
 
 export const SEARCHES: Readonly<Record<string, Read>> = {
   find: ['find', 'order-4711'],
+  'find, old key': ['find', 'customer-7'],
   'retained events': ['events', { key: 'order-4711' }],
   'dead letters, search': ['deadLetters', { filter: { search: 'nothing' } }],
   'dead letters, search that matches all': ['deadLetters', { filter: { search: 'order' } }],
@@ -78,6 +89,10 @@ export const FILTERED: Readonly<Record<string, Read>> = {
     { filter: { topic: 'rare', source: 'inbox/group-1' } },
   ],
   'dead letters, key': ['deadLetters', { filter: { key: 'order-7' } }],
+  'history of a kind': ['history', { id: 'saga/job-1' }],
+  'jobs of a kind': ['sagas', { filter: { name: 'job-1' } }],
+  'jobs of a kind, scheduled': ['sagas', { filter: { name: 'job-1', state: 'scheduled' } }],
+  'jobs of a kind, queued': ['sagas', { filter: { name: 'job-1', state: 'queued' } }],
   'sagas, deep page': ['sagas', { after }],
   'sagas, stuck': ['sagas', { filter: { state: 'stuck' } }],
   'sagas, retrying': ['sagas', { filter: { waitsFor: 'retry' } }],
