@@ -245,7 +245,8 @@ class Year {
   }
 
   async #waitingWork(): Promise<Violation[]> {
-    const { queueGroups, parked, sagas } = await this.#production.admin.now()
+    const { queueGroups, parked } = await this.#production.admin.now()
+    const sagas = await this.#production.admin.sagaGroups()
     return [
       ...(queueGroups ?? []).flatMap(({ group, backlog }) => (backlog > 0 ? group : [])),
       ...(parked ?? []).map(({ source }) => source),

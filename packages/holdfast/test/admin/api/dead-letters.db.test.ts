@@ -29,7 +29,7 @@ describe.each(inThisRun(storeKinds))('operations on dead letters on %s', (kind) 
         ],
       },
       outboxes: [],
-      sagas: { groups: [] },
+      failing: { retrying: exactly(0), stuck: exactly(0) },
       locks: [],
       twoPhase: { open: 0 },
       conflicts: { value: 0 },

@@ -3,7 +3,7 @@ import type { Lag } from './lag.ts'
 import type { Count, Groups } from './lists.ts'
 import type { HeldLockView } from './locks.ts'
 import type { DeliveryOverview, WaitingMessage } from './messages.ts'
-import type { ListedSaga, SagaGroup } from './sagas.ts'
+import type { ListedSaga } from './sagas.ts'
 
 import type { BlockingSession, DatabaseView, FailureGroup, WorkerView } from './work.ts'
 
@@ -15,8 +15,8 @@ export interface Now extends DeliveryOverview {
   readonly lags: readonly Lag[]
   readonly blockers: readonly BlockingSession[]
   readonly paused: readonly WorkerView[]
-  /** The counts of the sagas that have not ended. */
-  readonly sagas: Groups<SagaGroup> | null
+  /** The numbers of jobs and sagas in these two states. `Admin.kinds` has all states. */
+  readonly failing: Readonly<Record<'retrying' | 'stuck', Count>> | null
   /** The five locks that have been held longest. */
   readonly locks: readonly HeldLockView[] | null
   /** A notice for the operator if only some locks were searched, otherwise null. */

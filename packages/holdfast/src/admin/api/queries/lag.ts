@@ -22,7 +22,7 @@ import { IS_IN_FLIGHT, inIndex } from '../../../workflows/saga/journal/tables.ts
 import type { Lag, SagaState } from '../model.ts'
 import { toReason } from '../paging/content.ts'
 import { countGroups, findKeys, keyRows, mergeGroups } from '../paging/groups.ts'
-import { type BoundedReader, COUNT_MAX, withCappedCounts } from '../paging/reader.ts'
+import { type BoundedReader, COUNT_MAX } from '../paging/reader.ts'
 import { BLOCKED, DELAYED, PARKED, READY } from './delivery.ts'
 import { START_REQUESTS } from './missing-code.ts'
 import { UNFINISHED } from './saga-counts.ts'
@@ -181,7 +181,7 @@ const SAGAS_CHECKED = 200
 async function ofSagas(reader: BoundedReader): Promise<Lag[]> {
   const { store, nowMs, isExact } = reader
   const { table, dialect } = store
-  const keys = (await countGroups(withCappedCounts(reader), UNFINISHED)).groups.map(({ key }) => key)
+  const keys = (await findKeys(reader, UNFINISHED)).keys
   const inState = (...states: SagaState[]) => keys.filter(({ state }) => states.includes(state as SagaState))
   const kinds = [...new Map(keys.map((key) => [key.name, key])).values()]
   const limit = isExact ? COUNT_MAX : SAGAS_CHECKED

@@ -10,7 +10,7 @@ import { readGaveUp } from './gave-up.ts'
 import { readLags } from './lag.ts'
 import { listLocks } from './locks.ts'
 import { countConflictsSince } from './replicas.ts'
-import { groupSagas, UNFINISHED } from './saga-counts.ts'
+import { countFailing } from './saga-counts.ts'
 import { withoutRunner } from './sagas.ts'
 import { readPrepared, readTwoPhase } from './two-phase.ts'
 import { FINDERS, findOldTwoPhase } from './unattended.ts'
@@ -56,7 +56,7 @@ export async function readNow(context: Context): Promise<Now> {
     database: await readDatabase(context.store),
     blockers: (await read(listBlockers, 'sessions')) ?? [],
     paused: (await read(readWorkers, 'lease'))?.filter(({ pausedBy }) => pausedBy !== null) ?? [],
-    sagas: await read((reader) => groupSagas(reader, UNFINISHED), 'saga'),
+    failing: await read(countFailing, 'saga'),
     lags: await readLags(read),
     gaveUp: await readGaveUp(read),
     locks: held?.locks?.slice(0, 5) ?? null,

@@ -4,7 +4,7 @@ import { type Sql, sql } from '../../../store/sql/sql.ts'
 import { currentState, statesOf } from '../../../workflows/saga/journal/current-state.ts'
 import { hasEnded } from '../../../workflows/saga/journal/states.ts'
 import { IS_TIMED, inIndex } from '../../../workflows/saga/journal/tables.ts'
-import type { Groups, SagaGroup, SagaState } from '../model.ts'
+import type { Groups, Now, SagaGroup, SagaState } from '../model.ts'
 import { countGroups, type Group, type Grouping, mergeGroups, totalOf } from '../paging/groups.ts'
 import { type BoundedReader, capped, unionOf } from '../paging/reader.ts'
 import { RANGES_MAX } from '../paging/scan.ts'
@@ -46,6 +46,22 @@ export async function groupSagas(
     hasMore,
     total: totalOf(reader, groups, hasMore),
   }
+}
+
+/** A saga that spends a short delay in memory is stored as running. */
+const MAY_BE_FAILING: Grouping<GroupColumn> = {
+  ...BY_STORED_STATE,
+  includes: (state) => ['running', 'retrying', 'stuck'].includes(state),
+}
+
+export async function countFailing(reader: BoundedReader): Promise<Now['failing']> {
+  const { groups } = await groupSagas(reader, MAY_BE_FAILING)
+  const countOf = (wanted: SagaState) =>
+    totalOf(
+      reader,
+      groups.filter(({ state }) => state === wanted),
+    )
+  return { retrying: countOf('retrying'), stuck: countOf('stuck') }
 }
 
 /** Counts the sagas of these groups again, by their current state. */

@@ -8,8 +8,8 @@ import { IS_IN_FLIGHT, IS_TIMED, inIndex } from '../../../workflows/saga/journal
 import { NOUNS } from '../model/kinds.ts'
 import type { ListedSaga, Page, SagaSelection, SagaState, SagaSummary, Warning } from '../model.ts'
 import { headlineSql, limited, toContent } from '../paging/content.ts'
-import { countGroups, findKeys, mergeGroups } from '../paging/groups.ts'
-import { allOf, type BoundedReader, withCappedCounts } from '../paging/reader.ts'
+import { findKeys } from '../paging/groups.ts'
+import { allOf, type BoundedReader } from '../paging/reader.ts'
 import { type PageRequest, RANGES_MAX, readPage, type Scan } from '../paging/scan.ts'
 import { BY_STORED_STATE, UNFINISHED } from './saga-counts.ts'
 import { failureOf, readSummaries, summarizeSagas } from './saga-summaries.ts'
@@ -17,9 +17,8 @@ import { withoutHolder } from './unattended.ts'
 import { readTypes, TYPE } from './work-types.ts'
 
 export async function withoutRunner(reader: BoundedReader): Promise<Warning[]> {
-  const groups = mergeGroups(reader, (await countGroups(withCappedCounts(reader), UNFINISHED)).groups, [
-    'name',
-  ])
+  const { keys } = await findKeys(reader, UNFINISHED)
+  const groups = [...new Set(keys.map(({ name }) => name))].sort().map((name) => ({ key: { name } }))
   const names = (await withoutHolder(reader, groups, ({ name }) => [scopeOf(name)])).map(
     ({ key }) => key.name,
   )

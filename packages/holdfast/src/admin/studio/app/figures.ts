@@ -4,7 +4,7 @@ import { sum } from './format.ts'
 export type Figures = ReturnType<typeof statsOf>
 
 /** Computes the numbers for the overview. A number is null if its tables are missing or cannot be read. */
-export function statsOf({ lags, sagas, outboxes, queueGroups, parked, gaveUp, twoPhase, conflicts }: Now) {
+export function statsOf({ lags, failing, outboxes, queueGroups, parked, gaveUp, twoPhase, conflicts }: Now) {
   const exactly = (value: number): Count => ({ value, isCapped: false })
   const thatGaveUp = (wanted: FailureGroup['kind']) => {
     const total = gaveUp && sum(gaveUp.groups.filter(({ kind }) => kind === wanted).map(({ count }) => count))
@@ -14,8 +14,7 @@ export function statsOf({ lags, sagas, outboxes, queueGroups, parked, gaveUp, tw
     lagMs: (outboxes ?? queueGroups ?? parked) && exactly(lags[0]?.lagMs ?? 0),
     deadLetters: thatGaveUp('dead-letters'),
     sagas: thatGaveUp('sagas'),
-    retrying:
-      sagas && sum(sagas.groups.filter(({ state }) => state === 'retrying').map(({ count }) => count)),
+    retrying: failing?.retrying ?? null,
     // A transaction can count as both `open` and `prepared`, so the sum could be too high. Show the larger
     // count as a lower bound.
     inDoubt: twoPhase && {

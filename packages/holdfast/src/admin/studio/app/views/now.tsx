@@ -189,7 +189,7 @@ function Blocker({ session }: { session: BlockingSession }) {
 
 function Tiles({ now }: { now: Now }) {
   const figures = statsOf(now)
-  const isStuck = now.sagas?.groups.some(({ state }) => state === 'stuck')
+  const isStuck = Boolean(now.failing?.stuck.value)
   const links: Partial<Record<keyof Figures, string>> = {
     lagMs: now.lags[0] ? hrefOfLag(now.lags[0]) : href('outbox'),
     sagas: href('sagas', { state: isStuck ? 'stuck' : 'failed' }),
