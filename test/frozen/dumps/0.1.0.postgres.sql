@@ -461,8 +461,8 @@ CREATE TABLE holdfast.holdfast_heartbeat (
     ttl_ms bigint NOT NULL
 );
 CREATE TABLE holdfast.holdfast_history (
-    slot integer NOT NULL,
-    minute_no bigint NOT NULL,
+    at_ms bigint NOT NULL,
+    scope text NOT NULL,
     handled bigint NOT NULL,
     failed bigint NOT NULL,
     longest_wait bigint NOT NULL
@@ -779,6 +779,7 @@ CREATE TABLE holdfast.holdfast_saga_call (
     result text,
     error text,
     failure text,
+    failed_attempts text,
     due_at_ms bigint,
     settled_at_ms bigint,
     finished_at_ms bigint
@@ -810,6 +811,7 @@ CREATE TABLE holdfast.holdfast_saga_request (
 CREATE TABLE holdfast.holdfast_saga_runner (
     name text NOT NULL,
     owner text NOT NULL,
+    kind text,
     limits text DEFAULT '{}'::text NOT NULL
 );
 CREATE TABLE holdfast.holdfast_saga_schedule (
@@ -884,216 +886,220 @@ INSERT INTO holdfast.holdfast_consumer VALUES
 	('tickets', 'kitchen', 'kitchen', 0, NULL, NULL),
 	('replies', 'sagas', 'sagas', 0, NULL, NULL);
 INSERT INTO holdfast.holdfast_dead_letter VALUES
-	('3d952549-b998-40f1-b714-d6ed8043dddd', 'inbox/billing', 7, 1, 0, NULL, 0, 1798570892710, 1798570887791, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+	('76e59735-ae49-44f9-957b-96b4a9887311', 'inbox/billing', 7, 1, 0, NULL, 0, 1798571945482, 1798571944627, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 INSERT INTO holdfast.holdfast_fence VALUES
-	('import', 1798570894941000, 'host:13652:8:b6f8771b-6496/1');
+	('import', 1798571946195000, 'host:32023:8:342f7603-d18f/1');
 INSERT INTO holdfast.holdfast_heartbeat VALUES
-	('97b0739b-d13b-47b9-aab3-fd8dd94bb8c1', 1, 1798570895650, 10000),
-	('462ccf47-cb56-4a49-85dc-3e4ff804c1e4', 6, 1798570903701, 10000),
-	('94710b89-1ac5-41ba-8285-e10c7acbbe2c', 4, 1798570905421, 10000);
+	('c6331cdd-165a-4b20-862c-77b22d1f6be5', 1, 1798571954022, 10000),
+	('9083b21a-162b-4f66-9d5e-b80206afc9b4', 2, 1798571954919, 10000),
+	('18d1b9ab-50f6-4bfa-b190-e29e0edd7f27', 2, 1798571956280, 10000);
 INSERT INTO holdfast.holdfast_history VALUES
-	(1141, 29976181, 0, 0, 0);
+	(1798571940000, '', 4, 5, 1015),
+	(1798571940000, 'inbox/billing/orders', 1, 2, 1015),
+	(1798571940000, 'inbox/kitchen/tickets', 2, 0, 0),
+	(1798571940000, 'inbox/mail/orders', 0, 0, 1015),
+	(1798571940000, 'saga/checkout', 1, 3, 0);
 INSERT INTO holdfast.holdfast_id_counter VALUES
 	('ids', 1, 4096);
 INSERT INTO holdfast.holdfast_idempotency_record VALUES
-	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798570887682, 315360000000),
-	('inbox/billing', 'handled', 'orders', 1, NULL, 1798570892378, 315360000000),
-	('inbox/kitchen', 'asking~j60mtu8r3/cook:do', 'tickets', 1, NULL, 1798570892399, 604800000),
-	('participant/messages', 'asking~j60mtu8r3', '', 0, NULL, 1798570892484, 315360000000),
-	('participant/messages', 'asking~j60mtu8r3', 'cook/do', 0, NULL, 1798570892484, 315360000000),
-	('inbox/kitchen', 'cancelled~3bw77bwm2/cook:do', 'tickets', 1, NULL, 1798570892649, 604800000),
-	('inbox/billing', 'dead', 'orders', 1, NULL, 1798570892662, 315360000000),
-	('participant/messages', 'cancelled~3bw77bwm2', '', 0, NULL, 1798570892710, 315360000000),
-	('participant/messages', 'cancelled~3bw77bwm2', 'cook/do', 0, NULL, 1798570892710, 315360000000);
+	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798571944597, 315360000000),
+	('inbox/billing', 'handled', 'orders', 1, NULL, 1798571945416, 315360000000),
+	('inbox/billing', 'dead', 'orders', 1, NULL, 1798571945469, 315360000000),
+	('inbox/kitchen', 'asking~19pbdqhinv/cook:do', 'tickets', 1, NULL, 1798571945486, 604800000),
+	('participant/messages', 'asking~19pbdqhinv', '', 0, NULL, 1798571945506, 315360000000),
+	('participant/messages', 'asking~19pbdqhinv', 'cook/do', 0, NULL, 1798571945506, 315360000000),
+	('inbox/kitchen', 'cancelled~sia7px7qh/cook:do', 'tickets', 1, NULL, 1798571945558, 604800000),
+	('participant/messages', 'cancelled~sia7px7qh', '', 0, NULL, 1798571945562, 315360000000),
+	('participant/messages', 'cancelled~sia7px7qh', 'cook/do', 0, NULL, 1798571945562, 315360000000);
 INSERT INTO holdfast.holdfast_inbox_parked VALUES
-	('inbox/billing', 'orders', 1, 'key parked', 1798570890202001, 2, 1798570888611, 1798653079725, '1798570887801', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
-	('inbox/billing', 'orders', 1, 'key parked', 1798570890202002, 1, 1798570888611, 1798570892798, '1798570887822', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
+	('inbox/billing', 'orders', 1, 'key parked', 1798571945039001, 2, 1798571944887, 1798618074039, '1798571944631', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
+	('inbox/billing', 'orders', 1, 'key parked', 1798571945039002, 1, 1798571944887, 1798571945529, '1798571944633', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
 INSERT INTO holdfast.holdfast_inbox_session VALUES
-	('inbox/sagas/replies', 0, 'host:13652:13:b6f8771b-6496'),
-	('inbox/billing/orders', 0, 'host:13652:11:b6f8771b-6496'),
-	('inbox/sagas/replies', 3, 'host:13652:13:b6f8771b-6496'),
-	('inbox/sagas/replies', 7, 'host:13652:13:b6f8771b-6496'),
-	('inbox/sagas/replies', 6, 'host:13652:13:b6f8771b-6496'),
-	('inbox/sagas/replies', 4, 'host:13652:13:b6f8771b-6496'),
-	('inbox/sagas/replies', 5, 'host:13652:13:b6f8771b-6496'),
-	('inbox/sagas/replies', 1, 'host:13652:13:b6f8771b-6496'),
-	('inbox/sagas/replies', 2, 'host:13652:13:b6f8771b-6496'),
-	('inbox/billing/orders', 1, 'host:13652:11:b6f8771b-6496'),
-	('inbox/billing/orders', 2, 'host:13652:11:b6f8771b-6496'),
-	('inbox/billing/orders', 3, 'host:13652:11:b6f8771b-6496'),
-	('inbox/billing/orders', 4, 'host:13652:11:b6f8771b-6496'),
-	('inbox/billing/orders', 5, 'host:13652:11:b6f8771b-6496'),
-	('inbox/billing/orders', 6, 'host:13652:11:b6f8771b-6496'),
-	('inbox/billing/orders', 7, 'host:13652:11:b6f8771b-6496'),
-	('inbox/kitchen/tickets', 0, 'host:13652:12:b6f8771b-6496'),
-	('inbox/kitchen/tickets', 1, 'host:13652:12:b6f8771b-6496'),
-	('inbox/kitchen/tickets', 3, 'host:13652:12:b6f8771b-6496'),
-	('inbox/kitchen/tickets', 2, 'host:13652:12:b6f8771b-6496'),
-	('inbox/kitchen/tickets', 4, 'host:13652:12:b6f8771b-6496'),
-	('inbox/kitchen/tickets', 5, 'host:13652:12:b6f8771b-6496'),
-	('inbox/kitchen/tickets', 6, 'host:13652:12:b6f8771b-6496'),
-	('inbox/kitchen/tickets', 7, 'host:13652:12:b6f8771b-6496');
+	('inbox/billing/orders', 5, 'host:32023:11:342f7603-d18f'),
+	('inbox/billing/orders', 1, 'host:32023:11:342f7603-d18f'),
+	('inbox/billing/orders', 3, 'host:32023:11:342f7603-d18f'),
+	('inbox/billing/orders', 0, 'host:32023:11:342f7603-d18f'),
+	('inbox/billing/orders', 2, 'host:32023:11:342f7603-d18f'),
+	('inbox/billing/orders', 4, 'host:32023:11:342f7603-d18f'),
+	('inbox/billing/orders', 6, 'host:32023:11:342f7603-d18f'),
+	('inbox/sagas/replies', 1, 'host:32023:13:342f7603-d18f'),
+	('inbox/sagas/replies', 2, 'host:32023:13:342f7603-d18f'),
+	('inbox/sagas/replies', 0, 'host:32023:13:342f7603-d18f'),
+	('inbox/billing/orders', 7, 'host:32023:11:342f7603-d18f'),
+	('inbox/sagas/replies', 3, 'host:32023:13:342f7603-d18f'),
+	('inbox/sagas/replies', 4, 'host:32023:13:342f7603-d18f'),
+	('inbox/sagas/replies', 6, 'host:32023:13:342f7603-d18f'),
+	('inbox/sagas/replies', 7, 'host:32023:13:342f7603-d18f'),
+	('inbox/sagas/replies', 5, 'host:32023:13:342f7603-d18f'),
+	('inbox/kitchen/tickets', 2, 'host:32023:12:342f7603-d18f'),
+	('inbox/kitchen/tickets', 0, 'host:32023:12:342f7603-d18f'),
+	('inbox/kitchen/tickets', 3, 'host:32023:12:342f7603-d18f'),
+	('inbox/kitchen/tickets', 1, 'host:32023:12:342f7603-d18f'),
+	('inbox/kitchen/tickets', 5, 'host:32023:12:342f7603-d18f'),
+	('inbox/kitchen/tickets', 7, 'host:32023:12:342f7603-d18f'),
+	('inbox/kitchen/tickets', 4, 'host:32023:12:342f7603-d18f'),
+	('inbox/kitchen/tickets', 6, 'host:32023:12:342f7603-d18f');
 INSERT INTO holdfast.holdfast_lease VALUES
-	('drained', 'inbox/mail/orders', 'drain', 1, 1798570887177, 600000, NULL),
-	('drained', 'outbox/default', 'drain', 1, 1798570887177, 600000, NULL),
-	('inbox/mail/orders', '0', 'host:13652:2:b6f8771b-6496', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '1', 'host:13652:2:b6f8771b-6496', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '2', 'host:13652:2:b6f8771b-6496', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '3', 'host:13652:2:b6f8771b-6496', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '5', 'host:13652:2:b6f8771b-6496', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '4', 'host:13652:2:b6f8771b-6496', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '6', 'host:13652:2:b6f8771b-6496', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '7', 'host:13652:2:b6f8771b-6496', 1, 0, 10000, NULL),
-	('inbox/kitchen/tickets', '0', 'host:13652:12:b6f8771b-6496', 2, 1798570905693, 10000, NULL),
-	('outbox/default', 'mover', 'host:13652:10:b6f8771b-6496', 1, 1798570905468, 10000, NULL),
-	('inbox/billing/orders', '0', 'host:13652:11:b6f8771b-6496', 2, 1798570905648, 10000, NULL),
-	('inbox/billing/orders', '1', 'host:13652:11:b6f8771b-6496', 2, 1798570905648, 10000, NULL),
-	('inbox/billing/orders', '2', 'host:13652:11:b6f8771b-6496', 2, 1798570905648, 10000, NULL),
-	('inbox/billing/orders', '3', 'host:13652:11:b6f8771b-6496', 2, 1798570905648, 10000, NULL),
-	('inbox/billing/orders', '4', 'host:13652:11:b6f8771b-6496', 2, 1798570905648, 10000, NULL),
-	('inbox/billing/orders', '5', 'host:13652:11:b6f8771b-6496', 2, 1798570905648, 10000, NULL),
-	('inbox/billing/orders', '6', 'host:13652:11:b6f8771b-6496', 2, 1798570905648, 10000, NULL),
-	('inbox/billing/orders', '7', 'host:13652:11:b6f8771b-6496', 2, 1798570905648, 10000, NULL),
-	('inbox/kitchen/tickets', '1', 'host:13652:12:b6f8771b-6496', 2, 1798570905693, 10000, NULL),
-	('inbox/kitchen/tickets', '2', 'host:13652:12:b6f8771b-6496', 2, 1798570905693, 10000, NULL),
-	('inbox/kitchen/tickets', '3', 'host:13652:12:b6f8771b-6496', 2, 1798570905693, 10000, NULL),
-	('inbox/kitchen/tickets', '4', 'host:13652:12:b6f8771b-6496', 2, 1798570905693, 10000, NULL),
-	('inbox/kitchen/tickets', '5', 'host:13652:12:b6f8771b-6496', 2, 1798570905693, 10000, NULL),
-	('inbox/kitchen/tickets', '6', 'host:13652:12:b6f8771b-6496', 2, 1798570905693, 10000, NULL),
-	('inbox/kitchen/tickets', '7', 'host:13652:12:b6f8771b-6496', 2, 1798570905693, 10000, NULL),
-	('inbox/sagas/replies', '0', 'host:13652:13:b6f8771b-6496', 2, 1798570905647, 10000, NULL),
-	('inbox/sagas/replies', '1', 'host:13652:13:b6f8771b-6496', 2, 1798570905647, 10000, NULL),
-	('inbox/sagas/replies', '2', 'host:13652:13:b6f8771b-6496', 2, 1798570905647, 10000, NULL),
-	('inbox/sagas/replies', '3', 'host:13652:13:b6f8771b-6496', 2, 1798570905647, 10000, NULL),
-	('inbox/sagas/replies', '4', 'host:13652:13:b6f8771b-6496', 2, 1798570905647, 10000, NULL),
-	('inbox/sagas/replies', '5', 'host:13652:13:b6f8771b-6496', 2, 1798570905647, 10000, NULL),
-	('inbox/sagas/replies', '6', 'host:13652:13:b6f8771b-6496', 2, 1798570905647, 10000, NULL),
-	('inbox/sagas/replies', '7', 'host:13652:13:b6f8771b-6496', 2, 1798570905647, 10000, NULL),
-	('drained', 'inbox/billing/orders', 'drain', 1, 1798570893067, 600000, NULL),
-	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798570893067, 600000, NULL),
-	('drained', 'inbox/sagas/replies', 'drain', 1, 1798570893067, 600000, NULL),
-	('drained', 'saga/checkout', 'drain', 1, 1798570893067, 600000, NULL),
-	('drained', 'saga/child', 'drain', 1, 1798570893067, 600000, NULL),
-	('drained', 'saga/index', 'drain', 1, 1798570893067, 600000, NULL),
-	('drained', 'saga/report', 'drain', 1, 1798570893067, 600000, NULL),
-	('drained', 'schedule/report', 'drain', 1, 1798570893067, 600000, NULL),
-	('outbox/default/members', 'host:13652:10:b6f8771b-6496', 'host:13652:10:b6f8771b-6496', 1, 1798570905322, 10000, NULL),
-	('saga-runners/members', 'host:13652:9:b6f8771b-6496', 'host:13652:9:b6f8771b-6496', 1, 1798570905422, 10000, '94710b89-1ac5-41ba-8285-e10c7acbbe2c'),
-	('inbox/billing/orders/members', 'host:13652:11:b6f8771b-6496', 'host:13652:11:b6f8771b-6496', 1, 1798570905460, 10000, NULL),
-	('inbox/kitchen/tickets/members', 'host:13652:12:b6f8771b-6496', 'host:13652:12:b6f8771b-6496', 1, 1798570905463, 10000, NULL),
-	('inbox/sagas/replies/members', 'host:13652:13:b6f8771b-6496', 'host:13652:13:b6f8771b-6496', 1, 1798570905471, 10000, NULL);
+	('drained', 'inbox/mail/orders', 'drain', 1, 1798571944518, 600000, NULL),
+	('drained', 'outbox/default', 'drain', 1, 1798571944518, 600000, NULL),
+	('inbox/mail/orders', '0', 'host:32023:2:342f7603-d18f', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '1', 'host:32023:2:342f7603-d18f', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '5', 'host:32023:2:342f7603-d18f', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '4', 'host:32023:2:342f7603-d18f', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '6', 'host:32023:2:342f7603-d18f', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '3', 'host:32023:2:342f7603-d18f', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '2', 'host:32023:2:342f7603-d18f', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '7', 'host:32023:2:342f7603-d18f', 1, 0, 10000, NULL),
+	('inbox/billing/orders', '0', 'host:32023:11:342f7603-d18f', 2, 1798571956289, 10000, NULL),
+	('inbox/sagas/replies', '0', 'host:32023:13:342f7603-d18f', 2, 1798571956294, 10000, NULL),
+	('inbox/sagas/replies', '1', 'host:32023:13:342f7603-d18f', 2, 1798571956294, 10000, NULL),
+	('inbox/sagas/replies', '2', 'host:32023:13:342f7603-d18f', 2, 1798571956294, 10000, NULL),
+	('inbox/sagas/replies', '3', 'host:32023:13:342f7603-d18f', 2, 1798571956294, 10000, NULL),
+	('inbox/sagas/replies', '4', 'host:32023:13:342f7603-d18f', 2, 1798571956294, 10000, NULL),
+	('inbox/sagas/replies', '5', 'host:32023:13:342f7603-d18f', 2, 1798571956294, 10000, NULL),
+	('inbox/sagas/replies', '6', 'host:32023:13:342f7603-d18f', 2, 1798571956294, 10000, NULL),
+	('inbox/sagas/replies', '7', 'host:32023:13:342f7603-d18f', 2, 1798571956294, 10000, NULL),
+	('inbox/billing/orders', '1', 'host:32023:11:342f7603-d18f', 2, 1798571956289, 10000, NULL),
+	('inbox/billing/orders', '2', 'host:32023:11:342f7603-d18f', 2, 1798571956289, 10000, NULL),
+	('inbox/billing/orders', '3', 'host:32023:11:342f7603-d18f', 2, 1798571956289, 10000, NULL),
+	('inbox/billing/orders', '4', 'host:32023:11:342f7603-d18f', 2, 1798571956289, 10000, NULL),
+	('inbox/billing/orders', '5', 'host:32023:11:342f7603-d18f', 2, 1798571956289, 10000, NULL),
+	('inbox/billing/orders', '6', 'host:32023:11:342f7603-d18f', 2, 1798571956289, 10000, NULL),
+	('inbox/billing/orders', '7', 'host:32023:11:342f7603-d18f', 2, 1798571956289, 10000, NULL),
+	('drained', 'inbox/billing/orders', 'drain', 1, 1798571945909, 600000, NULL),
+	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798571945909, 600000, NULL),
+	('drained', 'inbox/sagas/replies', 'drain', 1, 1798571945909, 600000, NULL),
+	('drained', 'saga/checkout', 'drain', 1, 1798571945909, 600000, NULL),
+	('drained', 'saga/child', 'drain', 1, 1798571945909, 600000, NULL),
+	('drained', 'saga/index', 'drain', 1, 1798571945909, 600000, NULL),
+	('drained', 'saga/report', 'drain', 1, 1798571945909, 600000, NULL),
+	('drained', 'schedule/report', 'drain', 1, 1798571945909, 600000, NULL),
+	('saga-runners/members', 'host:32023:9:342f7603-d18f', 'host:32023:9:342f7603-d18f', 1, 1798571956274, 10000, NULL),
+	('inbox/billing/orders/members', 'host:32023:11:342f7603-d18f', 'host:32023:11:342f7603-d18f', 1, 1798571956278, 10000, NULL),
+	('outbox/default/members', 'host:32023:10:342f7603-d18f', 'host:32023:10:342f7603-d18f', 1, 1798571956279, 10000, NULL),
+	('inbox/sagas/replies/members', 'host:32023:13:342f7603-d18f', 'host:32023:13:342f7603-d18f', 1, 1798571956284, 10000, NULL),
+	('inbox/kitchen/tickets/members', 'host:32023:12:342f7603-d18f', 'host:32023:12:342f7603-d18f', 1, 1798571956328, 10000, NULL),
+	('outbox/default', 'mover', 'host:32023:10:342f7603-d18f', 1, 1798571956386, 10000, NULL),
+	('inbox/kitchen/tickets', '0', 'host:32023:12:342f7603-d18f', 2, 1798571956412, 10000, NULL),
+	('inbox/kitchen/tickets', '1', 'host:32023:12:342f7603-d18f', 2, 1798571956412, 10000, NULL),
+	('inbox/kitchen/tickets', '2', 'host:32023:12:342f7603-d18f', 2, 1798571956412, 10000, NULL),
+	('inbox/kitchen/tickets', '3', 'host:32023:12:342f7603-d18f', 2, 1798571956412, 10000, NULL),
+	('inbox/kitchen/tickets', '4', 'host:32023:12:342f7603-d18f', 2, 1798571956412, 10000, NULL),
+	('inbox/kitchen/tickets', '5', 'host:32023:12:342f7603-d18f', 2, 1798571956412, 10000, NULL),
+	('inbox/kitchen/tickets', '6', 'host:32023:12:342f7603-d18f', 2, 1798571956412, 10000, NULL),
+	('inbox/kitchen/tickets', '7', 'host:32023:12:342f7603-d18f', 2, 1798571956412, 10000, NULL);
 INSERT INTO holdfast.holdfast_lock VALUES
-	('import', 1798570896641000, '[{"mode": "exclusive", "ageMs": 1700, "limit": 1, "behind": 1700000, "holder": "host:13652:8:b6f8771b-6496/1", "leftMs": 5000}]', 1798570896641, 499604);
+	('import', 1798571946195000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:32023:8:342f7603-d18f/1", "leftMs": 5000}]', 1798571946195, 499604);
 INSERT INTO holdfast.holdfast_outbox VALUES
-	('replica', 6, 0, 7, 1798570896805, NULL, '538c57cd-5c95-4f6b-8d21-54b16fd708b6', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2c32ded56-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798570896721001]],"alive":[["berlin",1798570896721001,{"at":"01a2c32ded56-0000-berlin","value":"soup"}]]}}', NULL),
-	('default', 9, 1, 8, 1798570896815, NULL, '65dd3ad2-302e-4bb0-8e1b-297bd792d213', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
+	('replica', 6, 0, 7, 1798571946552, NULL, '6b23b112-a93e-4f71-8039-b89281b570e3', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2c33df220-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798571946528001]],"alive":[["berlin",1798571946528001,{"at":"01a2c33df220-0000-berlin","value":"soup"}]]}}', NULL),
+	('default', 9, 1, 8, 1798571946553, NULL, '73f0d1cf-50a6-4b46-a234-f504585a80fa', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_outbox_floor VALUES
-	('default', 3, '1798570884.10074 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
+	('default', 2, '1798571943.32793 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
 INSERT INTO holdfast.holdfast_outbox_later VALUES
-	(1, 'default', 13, 1798657287841, 1798570887841, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
+	(1, 'default', 13, 1798658344637, 1798571944637, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_queue_group VALUES
-	(132527027570124, 'orders', 'mail', 8),
-	(64745320364982, 'orders', 'billing', 8),
-	(107146335779012, 'tickets', 'kitchen', 8),
-	(56819640795942, 'replies', 'sagas', 8);
+	(18843978532359, 'orders', 'mail', 8),
+	(51337549560911, 'orders', 'billing', 8),
+	(54021680308155, 'replies', 'sagas', 8),
+	(21334434609808, 'tickets', 'kitchen', 8);
 INSERT INTO holdfast.holdfast_queue_head VALUES
 	(1, 6, NULL);
 INSERT INTO holdfast.holdfast_queue_message VALUES
-	(0, 1798570887773, 1798570888611, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
-	(1, 1798570887791, 1798570888611, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
-	(2, 1798570887801, 1798570888611, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
-	(3, 1798570887822, 1798570888611, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
-	(4, 1798570890514, 1798570891378, 11, 0, 'tickets', 'asking~j60mtu8r3/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~j60mtu8r3","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
-	(5, 1798570890698, 1798570891378, 15, 0, 'tickets', 'cancelled~3bw77bwm2/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~3bw77bwm2","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+	(0, 1798571944618, 1798571944887, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
+	(1, 1798571944627, 1798571944887, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
+	(2, 1798571944631, 1798571944887, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
+	(3, 1798571944633, 1798571944887, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
+	(4, 1798571945417, 1798571945438, 11, 0, 'tickets', 'asking~19pbdqhinv/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~19pbdqhinv","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
+	(5, 1798571945417, 1798571945438, 15, 0, 'tickets', 'cancelled~sia7px7qh/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~sia7px7qh","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 INSERT INTO holdfast.holdfast_queue_pending VALUES
-	(132527027570124, 0, 1798570888611, 5),
-	(132527027570124, 1, 1798570888611, 7),
-	(132527027570124, 2, 1798570888611, 1),
-	(132527027570124, 3, 1798570888611, 1);
+	(18843978532359, 0, 1798571944887, 5),
+	(18843978532359, 1, 1798571944887, 7),
+	(18843978532359, 2, 1798571944887, 1),
+	(18843978532359, 3, 1798571944887, 1);
 INSERT INTO holdfast.holdfast_queue_topic VALUES
 	('orders', 0, 0),
-	('tickets', 0, 0),
-	('replies', 0, 0);
+	('replies', 0, 0),
+	('tickets', 0, 0);
 INSERT INTO holdfast.holdfast_replica_change VALUES
-	(301, 1, 286200872142);
+	(301, 1, 464202069217);
 INSERT INTO holdfast.holdfast_replica_member VALUES
 	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_replica_record VALUES
-	('cart', 'ada', '[["berlin",1798570896721001]]', '[["berlin",1798570896721001,{"at":"01a2c32ded56-0000-berlin","value":"soup"}]]', 0, 20686664205384, 233382665960654, 1798570896729, 0);
+	('cart', 'ada', '[["berlin",1798571946528001]]', '[["berlin",1798571946528001,{"at":"01a2c33df220-0000-berlin","value":"soup"}]]', 0, 20686664205384, 10359806719201, 1798571946532, 0);
 INSERT INTO holdfast.holdfast_saga VALUES
-	(37398349592301, 1798570888106, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798657288106, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(265328211982302, 1798570888133, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, '3a6cc986-2b18-4ccf-bcf2-270d8e6a9a99', 'index', NULL, NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798657288163, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(101794976719527, 1798570887917, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798657290099, 1798570890147, 1798570889025, 1, 'host:13652:3:b6f8771b-6496', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(250436915121752, 1798570887995, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798570890262, 1798570889025, 1, 'host:13652:3:b6f8771b-6496', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(247600033866032, 1798570887972, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798570890535, 1798570889025, 1, 'host:13652:3:b6f8771b-6496', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(210718955521602, 1798570888016, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798570890537, 1798570889025, 1, 'host:13652:3:b6f8771b-6496', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(54072653601999, 1798570888024, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798570890537, 1798570889025, 1, 'host:13652:3:b6f8771b-6496', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(9395428138202, 1798570888031, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798570890847, 1798570889025, 1, 'host:13652:3:b6f8771b-6496', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(192588678921212, 1798570888053, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798626772689, 1798570890683, 1798570889025, 1, 'host:13652:3:b6f8771b-6496', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(147488760713481, 1798570887890, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798570889025, 1, 'host:13652:3:b6f8771b-6496', NULL, 1798570891511, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(46210713545847, 1798570890192, NULL, 247600033866032, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798657291578, 1798570891653, 1798570891504, 1, 'host:13652:3:b6f8771b-6496', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(57168254485050, 1798570888060, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798651177521, 1798570891784, 1798570889025, 1, 'host:13652:3:b6f8771b-6496', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
-	(150819267768017, 1798570888088, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798570889025, 1, 'host:13652:3:b6f8771b-6496', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
-	(81213805768769, 1798570896542, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798570896542, NULL, 1798570896542, 1, 'host:13652:9:b6f8771b-6496', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(89671723335340, 1798570896776, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798570896776, NULL, 1798570896776, 1, 'host:13652:9:b6f8771b-6496', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
+	(8706410249689, 1798571944719, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798658344719, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(13298017866884, 1798571944723, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, 'a51e27f4-8804-41f7-9583-0d58bcc8489f', 'index', NULL, NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798658344726, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(196622861807966, 1798571944667, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798658345255, 1798571945265, 1798571945063, 1, 'host:32023:3:342f7603-d18f', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(261650978449266, 1798571944682, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798571945263, 1798571945063, 1, 'host:32023:3:342f7603-d18f', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(259898376933716, 1798571944686, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798571945378, 1798571945063, 1, 'host:32023:3:342f7603-d18f', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(128933825091259, 1798571944689, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798571945392, 1798571945062, 1, 'host:32023:3:342f7603-d18f', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(80423866989161, 1798571944693, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798571945392, 1798571945063, 1, 'host:32023:3:342f7603-d18f', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(221089866465603, 1798571944695, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798631008474, 1798571945460, 1798571945063, 1, 'host:32023:3:342f7603-d18f', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(170111333758316, 1798571944676, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798571945448, 1798571945063, 1, 'host:32023:3:342f7603-d18f', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(277217071285405, 1798571944652, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798571945063, 1, 'host:32023:3:342f7603-d18f', NULL, 1798571945487, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(56146212485124, 1798571944714, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798571945063, 1, 'host:32023:3:342f7603-d18f', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
+	(220349541035662, 1798571944698, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798649795489, 1798571945510, 1798571945063, 1, 'host:32023:3:342f7603-d18f', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
+	(96702178144464, 1798571945394, NULL, 170111333758316, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798658345500, 1798571945510, 1798571945479, 1, 'host:32023:3:342f7603-d18f', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(210791535264894, 1798571946504, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798571946504, NULL, 1798571946504, 1, 'host:32023:9:342f7603-d18f', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(248535019226789, 1798571946538, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798571946538, NULL, 1798571946538, 1, 'host:32023:9:342f7603-d18f', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
 INSERT INTO holdfast.holdfast_saga_call VALUES
-	(147488760713481, 1798570889253, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798570889430, NULL),
-	(101794976719527, 1798570889253, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798570889429, NULL),
-	(247600033866032, 1798570889253, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798570889431, NULL),
-	(250436915121752, 1798570889253, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798570889478, NULL),
-	(210718955521602, 1798570889253, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798570889966, NULL),
-	(101794976719527, 1798570889615, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798570890075, NULL),
-	(147488760713481, 1798570889639, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798570890075, NULL),
-	(247600033866032, 1798570889714, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798570890075, NULL),
-	(250436915121752, 1798570889724, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798570890075, NULL),
-	(101794976719527, 1798570890099, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798657290099, 1798570890099, NULL),
-	(247600033866032, 1798570890100, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(54072653601999, 1798570889253, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798570890195, NULL),
-	(9395428138202, 1798570889253, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798570890272, NULL),
-	(192588678921212, 1798570889253, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798570890282, NULL),
-	(210718955521602, 1798570890072, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798570890357, NULL),
-	(54072653601999, 1798570890288, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798570890445, NULL),
-	(192588678921212, 1798570890381, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798570890559}', 1798626772689, NULL, NULL),
-	(9395428138202, 1798570890380, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798570890573, NULL),
-	(54072653601999, 1798570890446, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL),
-	(9395428138202, 1798570890574, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL),
-	(57168254485050, 1798570891237, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798570891322, NULL),
-	(57168254485050, 1798570891323, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798570891323, NULL),
-	(150819267768017, 1798570891364, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, 1798570891465, NULL),
-	(46210713545847, 1798570891578, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, 1798657291578, 1798570891578, NULL),
-	(57168254485050, 1798570889253, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798570891703}', 1798651177521, 1798570891148, NULL),
-	(150819267768017, 1798570889253, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798570891342, NULL),
-	(81213805768769, 1798570896638, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(147488760713481, 1798570890100, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, 1798570891385, NULL),
-	(150819267768017, 1798570891466, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, 1798570891466, NULL),
-	(81213805768769, 1798570896551, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, 1798570896599, NULL);
+	(261650978449266, 1798571945094, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798571945188, NULL),
+	(170111333758316, 1798571945094, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798571945187, NULL),
+	(196622861807966, 1798571945094, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798571945184, NULL),
+	(277217071285405, 1798571945094, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798571945191, NULL),
+	(261650978449266, 1798571945200, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798571945238, NULL),
+	(196622861807966, 1798571945212, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798571945254, NULL),
+	(196622861807966, 1798571945255, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798658345255, 1798571945255, NULL),
+	(259898376933716, 1798571945094, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798571945338, NULL),
+	(128933825091259, 1798571945094, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798571945348, NULL),
+	(80423866989161, 1798571945094, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798571945361, NULL),
+	(221089866465603, 1798571945094, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798571945367, NULL),
+	(259898376933716, 1798571945351, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798571945374, NULL),
+	(170111333758316, 1798571945226, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798571945268, NULL),
+	(277217071285405, 1798571945235, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798571945268, NULL),
+	(128933825091259, 1798571945356, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798571945383, NULL),
+	(80423866989161, 1798571945376, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798571945383, NULL),
+	(170111333758316, 1798571945274, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(220349541035662, 1798571945418, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798571945453, NULL),
+	(128933825091259, 1798571945386, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(80423866989161, 1798571945386, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(221089866465603, 1798571945382, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798571945438}', '[{"phase":"do","beganAtMs":1798571945432,"retryAtMs":1798631008474,"endedAtMs":1798571945434,"worker":"host:32023:3:342f7603-d18f","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798631008474, NULL, NULL),
+	(56146212485124, 1798571945445, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798571945475, NULL),
+	(56146212485124, 1798571945476, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798571945476, NULL),
+	(96702178144464, 1798571945500, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798658345500, 1798571945500, NULL),
+	(220349541035662, 1798571945455, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798571945455, NULL),
+	(220349541035662, 1798571945095, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798571945499}', '[{"phase":"compensate","beganAtMs":1798571945497,"retryAtMs":1798649795489,"endedAtMs":1798571945498,"worker":"host:32023:3:342f7603-d18f","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798649795489, 1798571945404, NULL),
+	(210791535264894, 1798571946505, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798571946512, NULL),
+	(210791535264894, 1798571946515, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(56146212485124, 1798571945095, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798571945494}', '[{"phase":"compensate","beganAtMs":1798571945492,"endedAtMs":1798571945493,"worker":"host:32023:3:342f7603-d18f","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798571945408, NULL),
+	(277217071285405, 1798571945274, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, NULL, 1798571945468, NULL);
 INSERT INTO holdfast.holdfast_saga_runner VALUES
-	('checkout', '', '{"concurrencyPerWorker":10}'),
-	('child', '', '{"concurrencyPerWorker":10}'),
-	('index', '', '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
-	('report', '', '{"concurrencyPerWorker":10}'),
-	('checkout', 'host:13652:9:b6f8771b-6496', '{"concurrencyPerWorker":10}'),
-	('child', 'host:13652:9:b6f8771b-6496', '{"concurrencyPerWorker":10}'),
-	('index', 'host:13652:9:b6f8771b-6496', '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
-	('report', 'host:13652:9:b6f8771b-6496', '{"concurrencyPerWorker":10}');
+	('checkout', '', NULL, '{"concurrencyPerWorker":10}'),
+	('child', '', NULL, '{"concurrencyPerWorker":10}'),
+	('index', '', NULL, '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
+	('report', '', 'schedule', '{"concurrencyPerWorker":10}'),
+	('checkout', 'host:32023:9:342f7603-d18f', NULL, '{"concurrencyPerWorker":10}'),
+	('child', 'host:32023:9:342f7603-d18f', NULL, '{"concurrencyPerWorker":10}'),
+	('index', 'host:32023:9:342f7603-d18f', NULL, '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
+	('report', 'host:32023:9:342f7603-d18f', 'schedule', '{"concurrencyPerWorker":10}');
 INSERT INTO holdfast.holdfast_saga_schedule VALUES
-	('report', 1798570889003, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:13652:9:b6f8771b-6496","isFunction":true}]', NULL, NULL, 1798599600000, NULL, 1, NULL, NULL, NULL);
+	('report', 1798571944981, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:32023:9:342f7603-d18f","isFunction":true}]', NULL, NULL, 1798599600000, NULL, 1, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_saga_signal VALUES
-	(1798570896780441, 'signalled', 210718955521602, 'checkout', 'approved', '793c32a4-3464-4759-b5bc-58f3192bfb28', 'null', 1798570896780, NULL),
-	(1798570896800083, 'cancelled', 9395428138202, 'checkout', '/cancel', 'c43a9cc9-a4bf-49a4-83b3-d47ffb06fe7f', NULL, 1798570896800, NULL);
+	(1798571946541269, 'signalled', 259898376933716, 'checkout', 'approved', '96897da9-eec2-4dec-b891-c75d0f7a8b00', 'null', 1798571946541, NULL),
+	(1798571946546027, 'cancelled', 80423866989161, 'checkout', '/cancel', '421becf9-bffc-47bd-8864-cb147add6fa3', NULL, 1798571946546, NULL);
 INSERT INTO holdfast.holdfast_schema VALUES
 	(1, 1, 1);
 INSERT INTO holdfast.holdfast_two_phase VALUES
-	('7d8348988e6f72281751bc3e', '7376b59975cbb3ca', 'commit', '{"bank":"7724803080805924401/5"}', 'fea44096-6a61-493a-b351-993030baf5fb', 1798570894346, 1798570894408, 1798570894631, NULL, 967, 315360000000),
-	('0c51415980e2d4bfa685f8ff', '7376b59975cbb3ca', 'commit', '{"bank":"7724803080805924401/5"}', 'fea44096-6a61-493a-b351-993030baf5fb', 1798570894762, 1798570894803, NULL, NULL, 971, 315360000000);
+	('8ba641a4bf86aa01e0a40ef5', 'ecb5007cfd4e5d50', 'commit', '{"bank":"7724807671611555122/5"}', '51d98a78-1c3b-4d15-89c8-2bad3fc60206', 1798571946055, 1798571946068, 1798571946119, NULL, 949, 315360000000),
+	('8ce644afb836bd431754e9c4', 'ecb5007cfd4e5d50', 'commit', '{"bank":"7724807671611555122/5"}', '51d98a78-1c3b-4d15-89c8-2bad3fc60206', 1798571946163, 1798571946168, NULL, NULL, 953, 315360000000);
 INSERT INTO holdfast.holdfast_two_phase_log VALUES
-	('default', '7376b59975cbb3ca', '{"shop":"7724803080805924401/5 24100743 7724803080805924401/5 24100743","bank":"7724803080805924401/5 24100743 7724803080805924401/5 24100743"}', 0);
+	('default', 'ecb5007cfd4e5d50', '{"shop":"7724807671611555122/5 3327934 7724807671611555122/5 3327934","bank":"7724807671611555122/5 3327934 7724807671611555122/5 3327934"}', 0);
 INSERT INTO holdfast.holdfast_two_phase_receipt VALUES
-	('7376b59975cbb3ca', 'bank', 1798570894346, '7d8348988e6f72281751bc3e');
+	('ecb5007cfd4e5d50', 'bank', 1798571946055, '8ba641a4bf86aa01e0a40ef5');
 INSERT INTO public.effect VALUES
 	('request', ''),
-	('sleeping reserve', ''),
 	('completed reserve', ''),
+	('sleeping reserve', ''),
 	('parent reserve', ''),
 	('waiting reserve', ''),
 	('signalled reserve', ''),
@@ -1102,16 +1108,16 @@ INSERT INTO public.effect VALUES
 	('retrying reserve', ''),
 	('compensating reserve', ''),
 	('stuck reserve', ''),
-	('completed ship', ''),
 	('billing handled', ''),
-	('asking cook', '["replies","asking~j60mtu8r3","cook"]'),
-	('cancelled cook', '["replies","cancelled~3bw77bwm2","cook"]'),
+	('completed ship', ''),
+	('asking cook', '["replies","asking~19pbdqhinv","cook"]'),
+	('cancelled cook', '["replies","cancelled~sia7px7qh","cook"]'),
 	('transfer finished credit', ''),
 	('transfer finished debit', ''),
 	('transfer decided credit', ''),
 	('crashed reserve', ''),
-	('given', '{"key":"4383a741-f855-8268-ba27-49e6b48b784b","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTcwODk2NzIxMDAxXV0","id":"7825488622542424286","token":"1798570894941000"}');
-SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798570884117166, true);
+	('given', '{"key":"fb53eac6-9050-8fbf-b2e1-77351e932736","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTcxOTQ2NTI4MDAxXV0","id":"7825488622542424286","token":"1798571946195000"}');
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798571943344357, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_later_id_seq', 1, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_sequence_seq', 8, true);
 ALTER TABLE ONLY holdfast.holdfast_audit
@@ -1125,7 +1131,7 @@ ALTER TABLE ONLY holdfast.holdfast_fence
 ALTER TABLE ONLY holdfast.holdfast_heartbeat
     ADD CONSTRAINT holdfast_heartbeat_pkey PRIMARY KEY (id, beat);
 ALTER TABLE ONLY holdfast.holdfast_history
-    ADD CONSTRAINT holdfast_history_pkey PRIMARY KEY (slot);
+    ADD CONSTRAINT holdfast_history_pkey PRIMARY KEY (scope, at_ms);
 ALTER TABLE ONLY holdfast.holdfast_id_counter
     ADD CONSTRAINT holdfast_id_counter_pkey PRIMARY KEY (name, instance);
 ALTER TABLE ONLY holdfast.holdfast_idempotency_record
@@ -1205,6 +1211,7 @@ CREATE INDEX holdfast_dead_letter_key ON holdfast.holdfast_dead_letter USING btr
 CREATE INDEX holdfast_dead_letter_retry ON holdfast.holdfast_dead_letter USING btree (source, topic, failed_at_ms) WHERE (retry_requested = 1);
 CREATE INDEX holdfast_dead_letter_source ON holdfast.holdfast_dead_letter USING btree (source, failed_at_ms, id);
 CREATE INDEX holdfast_dead_letter_topic ON holdfast.holdfast_dead_letter USING btree (topic, failed_at_ms, id);
+CREATE INDEX holdfast_history_expiry ON holdfast.holdfast_history USING btree (at_ms);
 CREATE INDEX holdfast_idempotency_record_barrier ON holdfast.holdfast_idempotency_record USING btree (scope, ((recorded_at_ms + retention_ms))) WHERE (scope ~~ 'participant/saga/%'::text);
 CREATE INDEX holdfast_idempotency_record_expiry ON holdfast.holdfast_idempotency_record USING btree (((recorded_at_ms + retention_ms))) WHERE (scope !~~ 'participant/saga/%'::text);
 CREATE INDEX holdfast_inbox_attempt_started ON holdfast.holdfast_inbox_attempt USING btree (started_at_ms);
@@ -1275,13 +1282,13 @@ CREATE INDEX holdfast_two_phase_finished ON holdfast.holdfast_two_phase USING bt
 CREATE INDEX holdfast_two_phase_open ON holdfast.holdfast_two_phase USING btree (log, begun_at_ms, id) WHERE (finished_at_ms IS NULL);
 CREATE TRIGGER holdfast_count AFTER INSERT OR DELETE OR UPDATE ON holdfast.holdfast_replica_record FOR EACH ROW EXECUTE FUNCTION holdfast.holdfast_replica_count();
 CREATE TRIGGER holdfast_count_all AFTER TRUNCATE ON holdfast.holdfast_replica_record FOR EACH STATEMENT EXECUTE FUNCTION holdfast.holdfast_replica_count();
-UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7724803080805924401/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
+UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7724807671611555122/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
 COMMIT;
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer decided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(7376b59975cbb3ca,bank,1798570894762,0c51415980e2d4bfa685f8ff)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:7376b59975cbb3ca:0c51415980e2d4bfa685f8ff:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(ecb5007cfd4e5d50,bank,1798571946163,8ce644afb836bd431754e9c4)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:ecb5007cfd4e5d50:8ce644afb836bd431754e9c4:bank';
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer undecided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(7376b59975cbb3ca,bank,1798570894800,f4a3451c8b964f465efbdf0f)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:7376b59975cbb3ca:f4a3451c8b964f465efbdf0f:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(ecb5007cfd4e5d50,bank,1798571946169,e9ce4ee2bdb39c6c8276fa86)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:ecb5007cfd4e5d50:e9ce4ee2bdb39c6c8276fa86:bank';

@@ -12,53 +12,53 @@ CREATE TABLE IF NOT EXISTS "holdfast_lease" (
   heartbeat text,
   primary key (scope, name)
 ) without rowid;
-INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798570901249,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798570901249,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798570899302,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798570901249,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798570899302,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/checkout','drain',1,1798570901249,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/child','drain',1,1798570901249,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/index','drain',1,1798570901249,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/report','drain',1,1798570901249,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798570901249,600000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:13652:24:b6f8771b-6496',2,1798570911873,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:13652:24:b6f8771b-6496',2,1798570911873,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:13652:24:b6f8771b-6496',2,1798570911873,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:13652:24:b6f8771b-6496',2,1798570911873,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:13652:24:b6f8771b-6496',2,1798570911873,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:13652:24:b6f8771b-6496',2,1798570911873,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:13652:24:b6f8771b-6496',2,1798570911873,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:13652:24:b6f8771b-6496',2,1798570911873,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:13652:24:b6f8771b-6496','host:13652:24:b6f8771b-6496',1,1798570911740,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:13652:25:b6f8771b-6496',2,1798570911896,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:13652:25:b6f8771b-6496',2,1798570911896,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:13652:25:b6f8771b-6496',2,1798570911896,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:13652:25:b6f8771b-6496',2,1798570911896,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:13652:25:b6f8771b-6496',2,1798570911896,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:13652:25:b6f8771b-6496',2,1798570911896,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:13652:25:b6f8771b-6496',2,1798570911896,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:13652:25:b6f8771b-6496',2,1798570911896,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:13652:25:b6f8771b-6496','host:13652:25:b6f8771b-6496',1,1798570911780,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:13652:15:b6f8771b-6496',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:13652:15:b6f8771b-6496',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:13652:15:b6f8771b-6496',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:13652:15:b6f8771b-6496',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:13652:15:b6f8771b-6496',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:13652:15:b6f8771b-6496',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:13652:15:b6f8771b-6496',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:13652:15:b6f8771b-6496',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:13652:26:b6f8771b-6496',2,1798570911919,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:13652:26:b6f8771b-6496',2,1798570911919,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:13652:26:b6f8771b-6496',2,1798570911919,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:13652:26:b6f8771b-6496',2,1798570911919,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:13652:26:b6f8771b-6496',2,1798570911919,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:13652:26:b6f8771b-6496',2,1798570911919,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:13652:26:b6f8771b-6496',2,1798570911919,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:13652:26:b6f8771b-6496',2,1798570911919,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:13652:26:b6f8771b-6496','host:13652:26:b6f8771b-6496',1,1798570911803,10000,NULL);
-INSERT INTO holdfast_lease VALUES('outbox/default/members','host:13652:23:b6f8771b-6496','host:13652:23:b6f8771b-6496',1,1798570911737,10000,NULL);
-INSERT INTO holdfast_lease VALUES('saga-runners/members','host:13652:22:b6f8771b-6496','host:13652:22:b6f8771b-6496',1,1798570911737,10000,'5b82c9a5-2f7c-41c2-81a3-75e0cba31884');
+INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798571947730,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798571947730,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798571947472,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798571947730,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798571947472,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/checkout','drain',1,1798571947730,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/child','drain',1,1798571947730,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/index','drain',1,1798571947730,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/report','drain',1,1798571947730,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798571947730,600000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:32023:24:342f7603-d18f',2,1798571957797,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:32023:24:342f7603-d18f',2,1798571957797,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:32023:24:342f7603-d18f',2,1798571957797,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:32023:24:342f7603-d18f',2,1798571957797,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:32023:24:342f7603-d18f',2,1798571957797,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:32023:24:342f7603-d18f',2,1798571957797,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:32023:24:342f7603-d18f',2,1798571957797,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:32023:24:342f7603-d18f',2,1798571957797,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:32023:24:342f7603-d18f','host:32023:24:342f7603-d18f',1,1798571957789,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:32023:25:342f7603-d18f',2,1798571957802,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:32023:25:342f7603-d18f',2,1798571957802,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:32023:25:342f7603-d18f',2,1798571957802,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:32023:25:342f7603-d18f',2,1798571957802,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:32023:25:342f7603-d18f',2,1798571957802,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:32023:25:342f7603-d18f',2,1798571957802,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:32023:25:342f7603-d18f',2,1798571957802,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:32023:25:342f7603-d18f',2,1798571957802,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:32023:25:342f7603-d18f','host:32023:25:342f7603-d18f',1,1798571957791,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:32023:15:342f7603-d18f',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:32023:15:342f7603-d18f',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:32023:15:342f7603-d18f',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:32023:15:342f7603-d18f',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:32023:15:342f7603-d18f',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:32023:15:342f7603-d18f',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:32023:15:342f7603-d18f',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:32023:15:342f7603-d18f',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:32023:26:342f7603-d18f',2,1798571957803,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:32023:26:342f7603-d18f',2,1798571957803,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:32023:26:342f7603-d18f',2,1798571957803,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:32023:26:342f7603-d18f',2,1798571957803,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:32023:26:342f7603-d18f',2,1798571957803,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:32023:26:342f7603-d18f',2,1798571957803,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:32023:26:342f7603-d18f',2,1798571957803,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:32023:26:342f7603-d18f',2,1798571957803,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:32023:26:342f7603-d18f','host:32023:26:342f7603-d18f',1,1798571957796,10000,NULL);
+INSERT INTO holdfast_lease VALUES('outbox/default/members','host:32023:23:342f7603-d18f','host:32023:23:342f7603-d18f',1,1798571957787,10000,NULL);
+INSERT INTO holdfast_lease VALUES('saga-runners/members','host:32023:22:342f7603-d18f','host:32023:22:342f7603-d18f',1,1798571957788,10000,'5ad1da63-2eb3-43ef-8823-0554a884b5e5');
 CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   id text not null,
   beat integer not null,
@@ -66,9 +66,9 @@ CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   ttl_ms integer not null,
   primary key (id, beat)
 );
-INSERT INTO holdfast_heartbeat VALUES('d0fd632d-a89a-4338-9356-075f55fd3d9b',1,1798570909263,10000);
-INSERT INTO holdfast_heartbeat VALUES('7b616151-ef98-4a88-b574-cd399924b64d',4,1798570909893,10000);
-INSERT INTO holdfast_heartbeat VALUES('5b82c9a5-2f7c-41c2-81a3-75e0cba31884',4,1798570911737,10000);
+INSERT INTO holdfast_heartbeat VALUES('a59c3868-ba4a-45ab-be6a-9672ca16995d',1,1798571957428,10000);
+INSERT INTO holdfast_heartbeat VALUES('13b83592-4afe-424e-9853-4f8d8a070701',4,1798571957532,10000);
+INSERT INTO holdfast_heartbeat VALUES('5ad1da63-2eb3-43ef-8823-0554a884b5e5',4,1798571957788,10000);
 CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   scope text not null,
   id text not null,
@@ -79,21 +79,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   retention_ms integer not null default 604800000,
   primary key (scope, id, phase)
 ) without rowid;
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798570900728,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798570900707,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~1wgyyw1ojw/cook:do','tickets',1,NULL,1798570901037,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~8fxmjsmzx/cook:do','tickets',1,NULL,1798570901048,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798570899385,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~1wgyyw1ojw','',0,NULL,1798570901046,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~1wgyyw1ojw','cook/do',0,NULL,1798570901046,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~8fxmjsmzx','',0,NULL,1798570901064,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~8fxmjsmzx','cook/do',0,NULL,1798570901064,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798571947665,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798571947660,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~3i0covahp/cook:do','tickets',1,NULL,1798571947700,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~2p0lk81l0m/cook:do','tickets',1,NULL,1798571947702,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798571947483,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~3i0covahp','',0,NULL,1798571947701,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~3i0covahp','cook/do',0,NULL,1798571947701,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~2p0lk81l0m','',0,NULL,1798571947704,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~2p0lk81l0m','cook/do',0,NULL,1798571947704,315360000000);
 CREATE TABLE IF NOT EXISTS "holdfast_fence" (
   resource text primary key,
   token integer not null,
   holder text not null
 ) without rowid;
-INSERT INTO holdfast_fence VALUES('import',1798570901603000,'host:13652:21:b6f8771b-6496/1');
+INSERT INTO holdfast_fence VALUES('import',1798571947762000,'host:32023:21:342f7603-d18f/1');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   sequence integer primary key autoincrement,
   name text not null,
@@ -107,8 +107,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798570902395,NULL,'7907df57-7e1e-42eb-9910-b93c189c9fc2','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2c32e0328-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798570902312001]],"alive":[["berlin",1798570902312001,{"at":"01a2c32e0328-0000-berlin","value":"soup"}]]}}',NULL);
-INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798570902395,NULL,'dde009e4-163b-4668-abb3-53268efcb23e','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798571947854,NULL,'b0c370e7-7281-4b6b-b428-52a4ee2c0630','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2c33df744-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798571947844001]],"alive":[["berlin",1798571947844001,{"at":"01a2c33df744-0000-berlin","value":"soup"}]]}}',NULL);
+INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798571947854,NULL,'0655ba82-27b5-4d4c-b6f5-66d9c0a044d9','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   id integer primary key autoincrement,
   name text not null,
@@ -121,7 +121,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798657299424,1798570899424,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798658347487,1798571947487,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_parked" (
   name text not null,
   partition_no integer not null,
@@ -163,7 +163,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_dead_letter" (
   cause text not null default '',
   error text
 );
-INSERT INTO holdfast_dead_letter VALUES('4c03181b-59ef-437a-a149-9feb48659e2d','inbox/billing',7,1,0,NULL,0,1798570900753,1798570899422,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+INSERT INTO holdfast_dead_letter VALUES('5ca5dc37-f5a2-4541-93b4-df54d1cc9457','inbox/billing',7,1,0,NULL,0,1798571947665,1798571947486,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_attempt" (
   scope text not null,
   id text not null,
@@ -178,30 +178,30 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_session" (
   owner text not null,
   primary key (scope, partition_no)
 );
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:13652:24:b6f8771b-6496');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:13652:24:b6f8771b-6496');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:13652:24:b6f8771b-6496');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:13652:24:b6f8771b-6496');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:13652:24:b6f8771b-6496');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:13652:24:b6f8771b-6496');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:13652:24:b6f8771b-6496');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:13652:24:b6f8771b-6496');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:13652:25:b6f8771b-6496');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:13652:25:b6f8771b-6496');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:13652:25:b6f8771b-6496');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:13652:25:b6f8771b-6496');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:13652:25:b6f8771b-6496');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:13652:25:b6f8771b-6496');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:13652:25:b6f8771b-6496');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:13652:25:b6f8771b-6496');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:13652:26:b6f8771b-6496');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:13652:26:b6f8771b-6496');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:13652:26:b6f8771b-6496');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:13652:26:b6f8771b-6496');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:13652:26:b6f8771b-6496');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:13652:26:b6f8771b-6496');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:13652:26:b6f8771b-6496');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:13652:26:b6f8771b-6496');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:32023:24:342f7603-d18f');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:32023:24:342f7603-d18f');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:32023:24:342f7603-d18f');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:32023:24:342f7603-d18f');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:32023:24:342f7603-d18f');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:32023:24:342f7603-d18f');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:32023:24:342f7603-d18f');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:32023:24:342f7603-d18f');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:32023:25:342f7603-d18f');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:32023:25:342f7603-d18f');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:32023:25:342f7603-d18f');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:32023:25:342f7603-d18f');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:32023:25:342f7603-d18f');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:32023:25:342f7603-d18f');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:32023:25:342f7603-d18f');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:32023:25:342f7603-d18f');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:32023:26:342f7603-d18f');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:32023:26:342f7603-d18f');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:32023:26:342f7603-d18f');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:32023:26:342f7603-d18f');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:32023:26:342f7603-d18f');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:32023:26:342f7603-d18f');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:32023:26:342f7603-d18f');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:32023:26:342f7603-d18f');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   scope text not null,
   topic text not null,
@@ -220,8 +220,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   request text,
   primary key (message_id, scope, topic)
 );
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798570900218001,2,1798570900137,1798633009660,'1798570899423','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798570900218002,1,1798570900137,1798570900708,'1798570899423','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798571947575001,2,1798571947571,1798644973555,'1798571947486','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798571947575002,1,1798571947571,1798571947663,'1798571947486','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_head" (
   id integer primary key,
   next_offset integer not null default 0,
@@ -243,10 +243,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_group" (
   partitions integer not null,
   unique (topic, group_name)
 );
-INSERT INTO holdfast_queue_group VALUES(58558352323735,'orders','billing',8);
-INSERT INTO holdfast_queue_group VALUES(66982218008078,'orders','mail',8);
-INSERT INTO holdfast_queue_group VALUES(111571663097704,'replies','sagas',8);
-INSERT INTO holdfast_queue_group VALUES(139875455485012,'tickets','kitchen',8);
+INSERT INTO holdfast_queue_group VALUES(56947567513893,'replies','sagas',8);
+INSERT INTO holdfast_queue_group VALUES(73110579147075,'orders','billing',8);
+INSERT INTO holdfast_queue_group VALUES(82921619116302,'orders','mail',8);
+INSERT INTO holdfast_queue_group VALUES(90092118282678,'tickets','kitchen',8);
 CREATE TABLE IF NOT EXISTS "holdfast_consumer" (
   topic text not null,
   name text not null,
@@ -273,12 +273,12 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_message" (
   headers text,
   primary key (topic, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_message VALUES(0,1798570899422,1798570900137,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(1,1798570899422,1798570900137,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(2,1798570899423,1798570900137,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(3,1798570899423,1798570900137,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(4,1798570900877,1798570900981,11,0,'tickets','asking~1wgyyw1ojw/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~1wgyyw1ojw","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
-INSERT INTO holdfast_queue_message VALUES(5,1798570900877,1798570900981,15,0,'tickets','cancelled~8fxmjsmzx/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~8fxmjsmzx","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(0,1798571947485,1798571947571,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(1,1798571947486,1798571947571,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(2,1798571947486,1798571947571,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(3,1798571947486,1798571947571,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(4,1798571947686,1798571947698,11,0,'tickets','asking~3i0covahp/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~3i0covahp","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(5,1798571947686,1798571947698,15,0,'tickets','cancelled~2p0lk81l0m/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~2p0lk81l0m","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   group_id integer not null,
   log_offset integer not null,
@@ -286,10 +286,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   partition_no integer not null,
   primary key (group_id, partition_no, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_pending VALUES(66982218008078,2,1798570900137,1);
-INSERT INTO holdfast_queue_pending VALUES(66982218008078,3,1798570900137,1);
-INSERT INTO holdfast_queue_pending VALUES(66982218008078,0,1798570900137,5);
-INSERT INTO holdfast_queue_pending VALUES(66982218008078,1,1798570900137,7);
+INSERT INTO holdfast_queue_pending VALUES(82921619116302,2,1798571947571,1);
+INSERT INTO holdfast_queue_pending VALUES(82921619116302,3,1798571947571,1);
+INSERT INTO holdfast_queue_pending VALUES(82921619116302,0,1798571947571,5);
+INSERT INTO holdfast_queue_pending VALUES(82921619116302,1,1798571947571,7);
 CREATE TABLE IF NOT EXISTS "holdfast_two_phase_log" (
   name text primary key,
   id text not null,
@@ -329,7 +329,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_lock" (
   changed_ms integer not null,
   listed_hour integer not null default 0
 ) without rowid;
-INSERT INTO holdfast_lock VALUES('import',1798570901603000,'[{"holder":"host:13652:21:b6f8771b-6496/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798570901603,499604);
+INSERT INTO holdfast_lock VALUES('import',1798571947762000,'[{"holder":"host:32023:21:342f7603-d18f/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798571947762,499604);
 CREATE TABLE IF NOT EXISTS "holdfast_id_counter" (
   name text not null,
   instance integer not null,
@@ -395,21 +395,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga" (
     when begun = 0 and due_at_ms > started_at_ms then 'scheduled'
     else 'queued' end) stored
 );
-INSERT INTO holdfast_saga VALUES(167154704559681,1798570899471,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout',NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798570899980,1,'host:13652:16:b6f8771b-6496',NULL,1798570900948,'completed',NULL,NULL,'{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL);
-INSERT INTO holdfast_saga VALUES(57374965017832,1798570899472,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798657300793,1798570901097,1798570899980,1,'host:13652:16:b6f8771b-6496',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(221030349713843,1798570899524,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout',NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798570901156,1798570899980,1,'host:13652:16:b6f8771b-6496',NULL,NULL,'forward','child','[{"for":"child","name":"parent/child"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(190983786839494,1798570899525,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798570901097,1798570899980,1,'host:13652:16:b6f8771b-6496',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(119069106049986,1798570899545,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798570901097,1798570899980,1,'host:13652:16:b6f8771b-6496',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(193165420608140,1798570899546,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout',NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798570901097,1798570899980,1,'host:13652:16:b6f8771b-6496',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(23817539042925,1798570899573,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798570901097,1798570899980,1,'host:13652:16:b6f8771b-6496',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(252705166658997,1798570899574,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798645931070,1798570901097,1798570899980,1,'host:13652:16:b6f8771b-6496',NULL,NULL,'forward','retry','[{"for":"retry","name":"charge"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(199598949121363,1798570899574,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798643127886,1798570901196,1798570899980,1,'host:13652:16:b6f8771b-6496',NULL,NULL,'compensating','retry','[{"for":"retry","name":"reserve"}]',NULL,'{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}',NULL);
-INSERT INTO holdfast_saga VALUES(233176035400213,1798570899575,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798570899980,1,'host:13652:16:b6f8771b-6496',NULL,NULL,'stuck',NULL,NULL,NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}','ad87ef1434');
-INSERT INTO holdfast_saga VALUES(162877883074796,1798570899576,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798657299576,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(113572057086560,1798570899628,NULL,NULL,NULL,2592000000,NULL,0,0,0,'a6e2fc97-7d46-4474-af0d-ddadbebf8e77','index',NULL,NULL,NULL,'page','hBSe1SrjMv-5LVbU','"last"',NULL,'debounce',0,0,0,0,0,0,0,NULL,NULL,NULL,1798657299643,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(149888164815146,1798570900876,NULL,221030349713843,NULL,315360000000,NULL,0,0,0,'parent/child','child',NULL,'parent',NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798657300932,1798570901196,1798570900904,1,'host:13652:16:b6f8771b-6496',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(214451889014727,1798570902202,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798570902202,NULL,1798570902202,1,'host:13652:22:b6f8771b-6496',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(32381752654197,1798570902313,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout',NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798570902313,NULL,1798570902313,1,'host:13652:22:b6f8771b-6496',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(21916707553477,1798571947490,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout',NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798571947544,1,'host:32023:16:342f7603-d18f',NULL,1798571947692,'completed',NULL,NULL,'{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(171663482000532,1798571947491,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798658347674,1798571947695,1798571947544,1,'host:32023:16:342f7603-d18f',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(183252291020333,1798571947491,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout',NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798571947712,1798571947544,1,'host:32023:16:342f7603-d18f',NULL,NULL,'forward','child','[{"for":"child","name":"parent/child"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(184360587079509,1798571947492,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798571947695,1798571947544,1,'host:32023:16:342f7603-d18f',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(9942851735925,1798571947493,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798571947695,1798571947544,1,'host:32023:16:342f7603-d18f',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(9874652040925,1798571947493,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout',NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798571947695,1798571947544,1,'host:32023:16:342f7603-d18f',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(273694596286630,1798571947493,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798571947695,1798571947544,1,'host:32023:16:342f7603-d18f',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(9755218805323,1798571947494,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798621310710,1798571947695,1798571947544,1,'host:32023:16:342f7603-d18f',NULL,NULL,'forward','retry','[{"for":"retry","name":"charge"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(167890178513269,1798571947494,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798653868808,1798571947712,1798571947544,1,'host:32023:16:342f7603-d18f',NULL,NULL,'compensating','retry','[{"for":"retry","name":"reserve"}]',NULL,'{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}',NULL);
+INSERT INTO holdfast_saga VALUES(17928260204352,1798571947495,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798571947544,1,'host:32023:16:342f7603-d18f',NULL,NULL,'stuck',NULL,NULL,NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}','ad87ef1434');
+INSERT INTO holdfast_saga VALUES(26947042833010,1798571947497,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798658347497,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(134736637450660,1798571947498,NULL,NULL,NULL,2592000000,NULL,0,0,0,'51718726-878c-4ca0-80a3-1b2eafaba02e','index',NULL,NULL,NULL,'page','hBSe1SrjMv-5LVbU','"last"',NULL,'debounce',0,0,0,0,0,0,0,NULL,NULL,NULL,1798658347499,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(41007176189715,1798571947685,NULL,183252291020333,NULL,315360000000,NULL,0,0,0,'parent/child','child',NULL,'parent',NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798658347708,1798571947721,1798571947708,1,'host:32023:16:342f7603-d18f',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(199184197372806,1798571947826,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798571947826,NULL,1798571947826,1,'host:32023:22:342f7603-d18f',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(71129686588136,1798571947852,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout',NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798571947852,NULL,1798571947852,1,'host:32023:22:342f7603-d18f',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_call" (
   incarnation integer not null,
   began_at_ms integer not null,
@@ -429,41 +429,42 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_call" (
   result text,
   error text,
   failure text,
+  failed_attempts text,
   due_at_ms integer,
   settled_at_ms integer,
   finished_at_ms integer,
   primary key (incarnation, position)
 ) without rowid;
-INSERT INTO holdfast_saga_call VALUES(23817539042925,1798570900471,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798570900578,NULL);
-INSERT INTO holdfast_saga_call VALUES(23817539042925,1798570900615,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798570900784,NULL);
-INSERT INTO holdfast_saga_call VALUES(23817539042925,1798570900805,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(57374965017832,1798570900471,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798570900522,NULL);
-INSERT INTO holdfast_saga_call VALUES(57374965017832,1798570900615,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798570900784,NULL);
-INSERT INTO holdfast_saga_call VALUES(57374965017832,1798570900793,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798657300793,1798570900793,NULL);
-INSERT INTO holdfast_saga_call VALUES(119069106049986,1798570900471,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798570900551,NULL);
-INSERT INTO holdfast_saga_call VALUES(119069106049986,1798570900615,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798570900784,NULL);
-INSERT INTO holdfast_saga_call VALUES(149888164815146,1798570900932,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,1798657300932,1798570900932,NULL);
-INSERT INTO holdfast_saga_call VALUES(167154704559681,1798570900471,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798570900472,NULL);
-INSERT INTO holdfast_saga_call VALUES(167154704559681,1798570900615,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798570900784,NULL);
-INSERT INTO holdfast_saga_call VALUES(167154704559681,1798570900805,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,1798570900901,NULL);
-INSERT INTO holdfast_saga_call VALUES(190983786839494,1798570900471,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798570900524,NULL);
-INSERT INTO holdfast_saga_call VALUES(190983786839494,1798570900615,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798570900784,NULL);
-INSERT INTO holdfast_saga_call VALUES(193165420608140,1798570900471,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798570900552,NULL);
-INSERT INTO holdfast_saga_call VALUES(193165420608140,1798570900615,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798570900784,NULL);
-INSERT INTO holdfast_saga_call VALUES(193165420608140,1798570900805,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(199598949121363,1798570900805,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798570900805,NULL);
-INSERT INTO holdfast_saga_call VALUES(199598949121363,1798570900471,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798570900932}',1798643127886,1798570900580,NULL);
-INSERT INTO holdfast_saga_call VALUES(199598949121363,1798570900615,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798570900784,NULL);
-INSERT INTO holdfast_saga_call VALUES(214451889014727,1798570902203,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798570902242,NULL);
-INSERT INTO holdfast_saga_call VALUES(214451889014727,1798570902244,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(221030349713843,1798570900471,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798570900523,NULL);
-INSERT INTO holdfast_saga_call VALUES(221030349713843,1798570900615,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798570900784,NULL);
-INSERT INTO holdfast_saga_call VALUES(221030349713843,1798570900805,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(233176035400213,1798570900805,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,1798570900805,NULL);
-INSERT INTO holdfast_saga_call VALUES(233176035400213,1798570900471,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798570900612,NULL);
-INSERT INTO holdfast_saga_call VALUES(233176035400213,1798570900615,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,1798570900784,NULL);
-INSERT INTO holdfast_saga_call VALUES(252705166658997,1798570900471,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,1798570900579,NULL);
-INSERT INTO holdfast_saga_call VALUES(252705166658997,1798570900615,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798570900783}',1798645931070,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(9755218805323,1798571947610,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798571947622,NULL);
+INSERT INTO holdfast_saga_call VALUES(9755218805323,1798571947633,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798571947671}','[{"phase":"do","beganAtMs":1798571947670,"retryAtMs":1798621310710,"endedAtMs":1798571947670,"worker":"host:32023:16:342f7603-d18f","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798621310710,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(9874652040925,1798571947610,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798571947620,NULL);
+INSERT INTO holdfast_saga_call VALUES(9874652040925,1798571947633,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798571947672,NULL);
+INSERT INTO holdfast_saga_call VALUES(9874652040925,1798571947675,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(9942851735925,1798571947610,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798571947619,NULL);
+INSERT INTO holdfast_saga_call VALUES(9942851735925,1798571947633,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798571947672,NULL);
+INSERT INTO holdfast_saga_call VALUES(17928260204352,1798571947675,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798571947675,NULL);
+INSERT INTO holdfast_saga_call VALUES(17928260204352,1798571947610,1,0,0,'0','transaction','reserve',NULL,NULL,1,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798571947691}','[{"phase":"compensate","beganAtMs":1798571947688,"endedAtMs":1798571947691,"worker":"host:32023:16:342f7603-d18f","number":1,"error":{"name":"Error","headline":"the service fails"}}]',NULL,1798571947630,NULL);
+INSERT INTO holdfast_saga_call VALUES(17928260204352,1798571947633,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798571947672,NULL);
+INSERT INTO holdfast_saga_call VALUES(21916707553477,1798571947610,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798571947612,NULL);
+INSERT INTO holdfast_saga_call VALUES(21916707553477,1798571947633,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798571947672,NULL);
+INSERT INTO holdfast_saga_call VALUES(21916707553477,1798571947675,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,NULL,1798571947688,NULL);
+INSERT INTO holdfast_saga_call VALUES(41007176189715,1798571947708,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,NULL,1798658347708,1798571947708,NULL);
+INSERT INTO holdfast_saga_call VALUES(167890178513269,1798571947674,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798571947674,NULL);
+INSERT INTO holdfast_saga_call VALUES(167890178513269,1798571947610,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798571947691}','[{"phase":"compensate","beganAtMs":1798571947688,"retryAtMs":1798653868808,"endedAtMs":1798571947690,"worker":"host:32023:16:342f7603-d18f","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798653868808,1798571947624,NULL);
+INSERT INTO holdfast_saga_call VALUES(167890178513269,1798571947633,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798571947672,NULL);
+INSERT INTO holdfast_saga_call VALUES(171663482000532,1798571947610,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798571947614,NULL);
+INSERT INTO holdfast_saga_call VALUES(171663482000532,1798571947633,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798571947672,NULL);
+INSERT INTO holdfast_saga_call VALUES(171663482000532,1798571947674,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,NULL,1798658347674,1798571947674,NULL);
+INSERT INTO holdfast_saga_call VALUES(183252291020333,1798571947610,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798571947617,NULL);
+INSERT INTO holdfast_saga_call VALUES(183252291020333,1798571947633,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798571947672,NULL);
+INSERT INTO holdfast_saga_call VALUES(183252291020333,1798571947675,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(184360587079509,1798571947610,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798571947618,NULL);
+INSERT INTO holdfast_saga_call VALUES(184360587079509,1798571947633,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798571947672,NULL);
+INSERT INTO holdfast_saga_call VALUES(199184197372806,1798571947827,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798571947831,NULL);
+INSERT INTO holdfast_saga_call VALUES(199184197372806,1798571947832,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(273694596286630,1798571947610,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798571947621,NULL);
+INSERT INTO holdfast_saga_call VALUES(273694596286630,1798571947633,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798571947672,NULL);
+INSERT INTO holdfast_saga_call VALUES(273694596286630,1798571947675,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_signal" (
   number integer primary key,
   saga_id text not null,
@@ -476,8 +477,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_signal" (
   refusal text,
   unique (incarnation, name, id)
 );
-INSERT INTO holdfast_saga_signal VALUES(1,'signalled',119069106049986,'checkout','approved','c902f265-72fa-4437-8400-ce44f3bdb62c','null',1798570902362,NULL);
-INSERT INTO holdfast_saga_signal VALUES(2,'cancelled',23817539042925,'checkout','/cancel','88e28be2-3f61-445d-825f-7ff5dbabcffc',NULL,1798570902393,NULL);
+INSERT INTO holdfast_saga_signal VALUES(1,'signalled',9942851735925,'checkout','approved','918715e0-9a29-4001-8641-f6adcaa88f27','null',1798571947852,NULL);
+INSERT INTO holdfast_saga_signal VALUES(2,'cancelled',273694596286630,'checkout','/cancel','115f1985-415d-4d68-b4b9-22d44571a68e',NULL,1798571947854,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_schedule" (
   name text primary key,
   last_tick_ms integer not null,
@@ -494,21 +495,22 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_schedule" (
   input text,
   context text
 );
-INSERT INTO holdfast_saga_schedule VALUES('report',1798570899918,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:13652:22:b6f8771b-6496","isFunction":true}]',NULL,NULL,1798599600000,NULL,1,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_schedule VALUES('report',1798571947537,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:32023:22:342f7603-d18f","isFunction":true}]',NULL,NULL,1798599600000,NULL,1,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_runner" (
   name text not null,
   owner text not null,
+  kind text,
   limits text not null default '{}',
   primary key (name, owner)
 ) without rowid;
-INSERT INTO holdfast_saga_runner VALUES('checkout','','{"concurrencyPerWorker":10}');
-INSERT INTO holdfast_saga_runner VALUES('checkout','host:13652:22:b6f8771b-6496','{"concurrencyPerWorker":10}');
-INSERT INTO holdfast_saga_runner VALUES('child','','{"concurrencyPerWorker":10}');
-INSERT INTO holdfast_saga_runner VALUES('child','host:13652:22:b6f8771b-6496','{"concurrencyPerWorker":10}');
-INSERT INTO holdfast_saga_runner VALUES('index','','{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}');
-INSERT INTO holdfast_saga_runner VALUES('index','host:13652:22:b6f8771b-6496','{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}');
-INSERT INTO holdfast_saga_runner VALUES('report','','{"concurrencyPerWorker":10}');
-INSERT INTO holdfast_saga_runner VALUES('report','host:13652:22:b6f8771b-6496','{"concurrencyPerWorker":10}');
+INSERT INTO holdfast_saga_runner VALUES('checkout','',NULL,'{"concurrencyPerWorker":10}');
+INSERT INTO holdfast_saga_runner VALUES('checkout','host:32023:22:342f7603-d18f',NULL,'{"concurrencyPerWorker":10}');
+INSERT INTO holdfast_saga_runner VALUES('child','',NULL,'{"concurrencyPerWorker":10}');
+INSERT INTO holdfast_saga_runner VALUES('child','host:32023:22:342f7603-d18f',NULL,'{"concurrencyPerWorker":10}');
+INSERT INTO holdfast_saga_runner VALUES('index','',NULL,'{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}');
+INSERT INTO holdfast_saga_runner VALUES('index','host:32023:22:342f7603-d18f',NULL,'{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}');
+INSERT INTO holdfast_saga_runner VALUES('report','','schedule','{"concurrencyPerWorker":10}');
+INSERT INTO holdfast_saga_runner VALUES('report','host:32023:22:342f7603-d18f','schedule','{"concurrencyPerWorker":10}');
 CREATE TABLE IF NOT EXISTS "holdfast_saga_rate_window" (
   rate_key text primary key,
   window_at_ms integer not null,
@@ -538,7 +540,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_record" (
   retention_ms integer not null default 0,
   primary key (collection, record_key)
 );
-INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin",1798570902312001]]','[["berlin",1798570902312001,{"at":"01a2c32e0328-0000-berlin","value":"soup"}]]',0,20686664205384,277200505298825,1798570902312,0);
+INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin",1798571947844001]]','[["berlin",1798571947844001,{"at":"01a2c33df744-0000-berlin","value":"soup"}]]',0,20686664205384,171595354473640,1798571947845,0);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_member" (
   replica text primary key,
   is_self integer not null default 0,
@@ -571,7 +573,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_ack" (
 CREATE TABLE IF NOT EXISTS "holdfast_replica_epoch" (id text primary key, changes integer not null);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_sum" (bucket integer primary key, records integer not null, digests integer not null) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_replica_change" (leaf integer not null, records integer not null, digest integer not null);
-INSERT INTO holdfast_replica_change VALUES(301,1,123575099273);
+INSERT INTO holdfast_replica_change VALUES(301,1,71540540584);
 CREATE TABLE IF NOT EXISTS "holdfast_audit" (
   id text primary key,
   at_ms integer not null,
@@ -586,13 +588,18 @@ CREATE TABLE IF NOT EXISTS "holdfast_audit" (
   sent text
 );
 CREATE TABLE IF NOT EXISTS "holdfast_history" (
-  slot integer primary key,
-  minute_no integer not null,
+  at_ms integer not null,
+  scope text not null,
   handled integer not null,
   failed integer not null,
-  longest_wait integer not null
+  longest_wait integer not null,
+  primary key (scope, at_ms)
 );
-INSERT INTO holdfast_history VALUES(1141,29976181,0,0,0);
+INSERT INTO holdfast_history VALUES(1798571940000,'',4,5,158);
+INSERT INTO holdfast_history VALUES(1798571940000,'inbox/billing/orders',1,2,158);
+INSERT INTO holdfast_history VALUES(1798571940000,'inbox/kitchen/tickets',2,0,0);
+INSERT INTO holdfast_history VALUES(1798571940000,'inbox/mail/orders',0,0,158);
+INSERT INTO holdfast_history VALUES(1798571940000,'saga/checkout',1,3,0);
 CREATE TABLE IF NOT EXISTS "holdfast_placement" (subject text primary key, value text not null) without rowid;
 CREATE TABLE effect (what text, detail text);
 INSERT INTO effect VALUES('request','');
@@ -608,10 +615,10 @@ INSERT INTO effect VALUES('compensating reserve','');
 INSERT INTO effect VALUES('stuck reserve','');
 INSERT INTO effect VALUES('billing handled','');
 INSERT INTO effect VALUES('completed ship','');
-INSERT INTO effect VALUES('asking cook','["replies","asking~1wgyyw1ojw","cook"]');
-INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~8fxmjsmzx","cook"]');
+INSERT INTO effect VALUES('asking cook','["replies","asking~3i0covahp","cook"]');
+INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~2p0lk81l0m","cook"]');
 INSERT INTO effect VALUES('crashed reserve','');
-INSERT INTO effect VALUES('given','{"key":"3a01a470-a210-8c0a-bb34-3edd7b3674af","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTcwOTAyMzEyMDAxXV0","id":"7825488622542424286","token":"1798570901603000"}');
+INSERT INTO effect VALUES('given','{"key":"6c71c8b4-bf7b-851d-927b-526c1f8aa8b2","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTcxOTQ3ODQ0MDAxXV0","id":"7825488622542424286","token":"1798571947762000"}');
 DELETE FROM sqlite_sequence;
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox',8);
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox_later',1);
@@ -710,4 +717,5 @@ CREATE TRIGGER "holdfast_replica_count_update" after update on "holdfast_replica
 CREATE TRIGGER "holdfast_replica_count_delete" after delete on "holdfast_replica_record"
   begin insert into "holdfast_replica_change" values (old.key_hash >> 36, -1, -(old.digest & 1099511627775)); end;
 CREATE INDEX "holdfast_audit_state" on "holdfast_audit" (state, at_ms, id);
+CREATE INDEX "holdfast_history_expiry" on "holdfast_history" (at_ms);
 COMMIT;

@@ -745,6 +745,7 @@ create table "holdfast_saga_call" (
   result text,
   error text,
   failure text,
+  failed_attempts text,
   due_at_ms bigint,
   settled_at_ms bigint,
   finished_at_ms bigint,
@@ -787,6 +788,7 @@ create index "holdfast_saga_schedule_tick" on "holdfast_saga_schedule" (last_tic
 create table "holdfast_saga_runner" (
   name text not null,
   owner text not null,
+  kind text,
   limits text not null default '{}',
   primary key (name, owner)
 );
@@ -953,12 +955,14 @@ create table "holdfast_audit" (
 );
 create index "holdfast_audit_state" on "holdfast_audit" (state, at_ms, id);
 create table "holdfast_history" (
-  slot integer primary key,
-  minute_no bigint not null,
+  at_ms bigint not null,
+  scope text not null,
   handled bigint not null,
   failed bigint not null,
-  longest_wait bigint not null
+  longest_wait bigint not null,
+  primary key (scope, at_ms)
 );
+create index "holdfast_history_expiry" on "holdfast_history" (at_ms);
 create table "holdfast_placement" (subject text primary key, value text not null);
 perform set_config('citus.' || key, value, true) from json_each_text(former_settings) where value is not null;
 end;

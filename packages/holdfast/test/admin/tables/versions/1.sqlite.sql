@@ -432,6 +432,7 @@ create table if not exists "holdfast_saga_call" (
   result text,
   error text,
   failure text,
+  failed_attempts text,
   due_at_ms integer,
   settled_at_ms integer,
   finished_at_ms integer,
@@ -483,6 +484,7 @@ create index if not exists "holdfast_saga_schedule_tick" on "holdfast_saga_sched
 create table if not exists "holdfast_saga_runner" (
   name text not null,
   owner text not null,
+  kind text,
   limits text not null default '{}',
   primary key (name, owner)
 ) without rowid;
@@ -607,12 +609,15 @@ create table if not exists "holdfast_audit" (
 create index if not exists "holdfast_audit_state" on "holdfast_audit" (state, at_ms, id);
 --> statement-breakpoint
 create table if not exists "holdfast_history" (
-  slot integer primary key,
-  minute_no integer not null,
+  at_ms integer not null,
+  scope text not null,
   handled integer not null,
   failed integer not null,
-  longest_wait integer not null
+  longest_wait integer not null,
+  primary key (scope, at_ms)
 );
+--> statement-breakpoint
+create index if not exists "holdfast_history_expiry" on "holdfast_history" (at_ms);
 --> statement-breakpoint
 create table if not exists "holdfast_placement" (subject text primary key, value text not null) without rowid;
 --> statement-breakpoint
