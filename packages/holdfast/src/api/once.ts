@@ -6,7 +6,13 @@ import { HoldfastError } from '../core/errors/errors.ts'
 import { type Check, checkArguments, isFunction, isName } from '../core/validation/arguments.ts'
 import { decodeResult, encodeCompared, encodeResult } from '../core/validation/codec.ts'
 import { canonicalJson } from '../core/validation/json.ts'
-import { type EntriesOf, lifetimeMs, resolveOptions, storedName } from '../core/validation/option-schemas.ts'
+import {
+  type EntriesOf,
+  FOREVER_MS,
+  lifetimeMs,
+  resolveOptions,
+  storedName,
+} from '../core/validation/option-schemas.ts'
 import { storeRecordResult, writeIdempotencyRecord } from '../primitives/idempotency/record.ts'
 import {
   ERASED_RESULT,
@@ -70,8 +76,15 @@ export async function once<Tx, T>(
   const settings = resolveOptions('hf.once', Settings, given)
   refuseNesting('hf.once', owner.store)
   const forget = noteOwnKey(owner, request)
+  // The record must still exist when an operator retries the job or the saga that makes this call.
+  const onceRetentionMs = Math.min(FOREVER_MS, owner.onceRetentionMs + (runningStep.getStore()?.retryMs ?? 0))
   try {
-    return (await runOnce(owner, request, work, { ...settings, chosenBy: 'server' })).result
+    return (
+      await runOnce({ store: owner.store, onceRetentionMs }, request, work, {
+        ...settings,
+        chosenBy: 'server',
+      })
+    ).result
   } catch (error) {
     forget?.()
     throw error
@@ -84,6 +97,11 @@ export async function once<Tx, T>(
  */
 function noteOwnKey({ store }: Internals, { idempotencyKey, scope }: OnceRequest): (() => void) | undefined {
   const attempt = runningStep.getStore()
+  checkArguments(
+    'hf.once',
+    attempt?.stepKey?.() !== idempotencyKey ||
+      "the step may have used this key, and this call would then be skipped; pass the compensation's own idempotencyKey",
+  )
   if (attempt?.key !== idempotencyKey) return undefined
   attempt.onceCalls ??= new Set()
   const { onceCalls } = attempt
@@ -113,7 +131,7 @@ const HASH_LENGTH = 43
  * @throws IDEMPOTENCY_KEY_REUSED, IDEMPOTENCY_KEY_IN_USE
  */
 export async function runOnce<Tx, T>(
-  { store, onceRetentionMs: retentionMs }: Internals,
+  { store, onceRetentionMs: retentionMs }: Pick<Internals, 'store' | 'onceRetentionMs'>,
   request: OnceRequest,
   work: (tx: Tx) => T | PromiseLike<T>,
   { chosenBy, ...settings }: OnceSettings & { readonly chosenBy: keyof typeof ONCE_SCOPES },

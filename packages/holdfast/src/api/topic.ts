@@ -47,6 +47,7 @@ import {
   WORK,
   type WorkDefinition,
 } from './internals.ts'
+import { noteCancelled, notePublished } from './repeated-ids.ts'
 import { type Decode, type Encode, TopicFormat } from './topic-format.ts'
 
 /** The schema of each event type. Any Standard Schema works, for example from zod, valibot or arktype. */
@@ -354,6 +355,7 @@ export function defineTopic<Tx, E extends Events>(
       data,
       options === undefined ? undefined : resolvePublishOptions(options),
     )
+    if (options?.id !== undefined) notePublished(tx, options.id, message)
     return yield* outbox.publishSteps(tx, message)
   }
 
@@ -374,6 +376,7 @@ export function defineTopic<Tx, E extends Events>(
         { subject: 'topic.cancel', store: owner.store, mayRunAlone: true },
         (open) => {
           checkArguments('topic.cancel', isName('id', id))
+          noteCancelled(open, topic, id)
           return outbox.cancelSteps(open, topic, id)
         },
       ),

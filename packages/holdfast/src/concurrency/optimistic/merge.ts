@@ -146,8 +146,21 @@ export async function mergeVersioned<Schema extends RowSchema = undefined>(
   async function mergeOnce(tx: Transaction, attempt: number): Promise<Versioned<RowOf<Schema>>> {
     const current = await runSteps(readRow(tx, table, key, readOptions))
     if (current === undefined) throw new HoldfastError('ROW_NOT_FOUND', { table })
-    const changes = await merge(current.row, attempt)
-    if (changes === undefined || Object.keys(changes).length === 0) return current
+    const given = Object.entries(current.row as Row).filter(
+      ([, value]) => Object(value) !== value || value instanceof Date,
+    )
+    const before = new Map(
+      given.map(([name, value]) => [name, value instanceof Date ? new Date(value) : value]),
+    )
+    const merged = Object.entries((await merge(current.row, attempt)) ?? {})
+    if (merged.length === 0) return current
+    // A schema may have transformed a value. If `merge` only passes it on, the stored value must stay.
+    const isPassedOn = ([name, value]: [string, unknown]) =>
+      before.has(name) && isDeepStrictEqual(before.get(name), value)
+    const changes = Object.fromEntries(
+      readOptions.schema === undefined ? merged : merged.filter((entry) => !isPassedOn(entry)),
+    )
+    if (Object.keys(changes).length === 0) return current
     const update = updateRow(tx, table, key, current.version, changes, { column, kind })
     // Old values with the new version would let the caller overwrite this update without a conflict.
     const readAgain = () => readRow(tx, table, keyAfter(key, changes), readOptions)

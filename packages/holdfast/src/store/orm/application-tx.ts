@@ -2,7 +2,7 @@
 
 import { checkArguments } from '../../core/validation/arguments.ts'
 import type { Store, Transaction } from '../store.ts'
-import { enclosingScopes } from '../transaction/enclosing-scope.ts'
+import { enclosingScopes, isReplayed } from '../transaction/enclosing-scope.ts'
 import type { Scope } from '../transaction/scope.ts'
 import { engineOf } from './engine-of.ts'
 
@@ -24,7 +24,7 @@ export async function callApplication<T>(txs: readonly Transaction[], code: () =
 /**
  * A second transaction inside a callback would commit even if the callback's transaction rolls back. Every
  * public write without `tx` passes this check, except for locks and ids, which must outlast a rollback.
- * @throws CONFIG_INVALID inside a callback on the same database
+ * @throws CONFIG_INVALID inside a callback on the same database, and in the code of a saga outside its steps
  */
 export function refuseNesting(subject: string, store: Store): void {
   const databaseOf = (one: Store) => engineOf(one)?.library?.root ?? one
@@ -32,5 +32,7 @@ export function refuseNesting(subject: string, store: Store): void {
     subject,
     enclosingScopes().every((outer) => databaseOf(outer.store) !== databaseOf(store)) ||
       'a transaction is already open here; use the tx of the enclosing callback',
+    !isReplayed() ||
+      'the code of a saga runs again after each wait, so this call would repeat; make it in s.transaction or s.step',
   )
 }

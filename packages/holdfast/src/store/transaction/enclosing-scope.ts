@@ -15,3 +15,15 @@ export function runAsCallbackOf<T>(scopes: readonly OwnScope[] | undefined, run:
 export function enclosingScopes(): OwnScope[] {
   return callbacks.getStore()?.filter((scope) => !scope.hasEnded) ?? []
 }
+
+const REPLAYED: readonly OwnScope[] = []
+
+/** Runs the code of a saga. Its steps leave this context. */
+export function runAsReplayed<T>(run: () => T): T {
+  return callbacks.run(REPLAYED, run)
+}
+
+/** True in code that a replay runs again. */
+export function isReplayed(): boolean {
+  return callbacks.getStore() === REPLAYED
+}

@@ -46,6 +46,10 @@ export function lockRequest(table: string, where: Where, options: LockRowsOption
       Object.keys(where ?? {}).length > 0 ||
       'the argument "where" is empty; to lock every row, pass sql`true`',
     where instanceof Sql || undefinedColumns(where ?? {}),
+    // The driver would send a list as one text, which matches no row and so locks nothing.
+    where instanceof Sql ||
+      !Object.values(where ?? {}).some(Array.isArray) ||
+      'the argument "where" compares each column with one value; for several rows, pass a condition, such as sql`id in (1, 2)`',
   )
   const { strength, wait, orderBy, limit } = resolveOptions('lockRows', Options, options)
   return {

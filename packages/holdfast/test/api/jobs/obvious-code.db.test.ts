@@ -1,5 +1,9 @@
 /** The first program that comes to mind must give the right result, or be refused before it commits. */
+import { createAdmin } from 'holdfast/admin'
+import { mergeVersioned } from 'holdfast/lock'
+import { advance } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
+import { z } from 'zod'
 import { storeKinds } from '#support/stores'
 import { freshShop, record } from '../messages/shop.ts'
 
@@ -17,5 +21,99 @@ describe.each(storeKinds)('on %s', (kind) => {
     await hf.worker([definition]).start()
     await expect(definition.run()).rejects.toThrow('has already used its idempotencyKey')
     expect(await effects()).toEqual(['first', 'other'])
+  })
+
+  it("a compensation cannot skip its refund by passing its step's key to once", async () => {
+    const { hf } = await freshShop(kind)
+    const pay = hf.saga('pay', async (s) => {
+      await s.step(
+        'charge',
+        ({ idempotencyKey }) => hf.once({ idempotencyKey }, (tx) => record(tx, 'charge')),
+        {
+          compensate: ({ stepIdempotencyKey }) =>
+            hf.once({ idempotencyKey: stepIdempotencyKey }, (tx) => record(tx, 'refund')),
+        },
+      )
+      throw new Error('sold out')
+    })
+    await hf.worker([pay]).start()
+    await expect(pay.run()).rejects.toMatchObject({ code: 'SAGA_STUCK' })
+  })
+
+  it("a job's call of once is still recorded when an operator retries it on the last day", async () => {
+    const { hf, effects } = await freshShop(kind)
+    let isDown = true
+    const job = hf.job('a', async (_, { idempotencyKey }) => {
+      await hf.once({ idempotencyKey }, (tx) => record(tx, 'written'))
+      if (isDown) throw Object.assign(new Error('down'), { final: true })
+    })
+    const [handle, worker] = [await job.start(hf), hf.worker([job])]
+    await worker.drain()
+    await advance(worker, 29 * 86_400_000)
+    isDown = false
+    await createAdmin(hf).run({ action: 'sagas.retry', filter: { ids: [handle.id] } }, { actor: 'ann' })
+    await worker.drain()
+    expect([await handle.state(), await effects()]).toEqual(['completed', ['written']])
+  })
+
+  it('a job fails although it has caught the error for a repeated name', async () => {
+    const { hf } = await freshShop(kind)
+    const job = hf.job('a', async (_, { transaction }) => {
+      await Promise.allSettled(['a', 'b'].map((what) => transaction('save', (tx) => record(tx, what))))
+    })
+    await hf.worker([job]).start()
+    await expect(job.run()).rejects.toThrow('has already used the name "save"')
+  })
+
+  it.each(['start', 'publish', 'transaction'] as const)(
+    "a saga's code cannot call %s with hf, which each replay would repeat",
+    async (call) => {
+      const { hf, orders } = await freshShop(kind)
+      const calls = {
+        start: () => hf.job('mail', () => {}).start(hf),
+        publish: () => orders.publish(hf, 'placed', { id: 'a', n: 1 }),
+        transaction: () => hf.transaction((tx) => record(tx, 'written')),
+      }
+      let steps = 0
+      const order = hf.saga('order', async (s) => {
+        await s.step('allowed', () => calls[call]().then(() => ++steps))
+        await calls[call]()
+      })
+      await hf.worker([order]).start()
+      await expect(order.run()).rejects.toThrow('this call would repeat')
+      expect(steps).toBe(1)
+    },
+  )
+
+  it('a loop cannot publish different events under one id', async () => {
+    const { hf, orders } = await freshShop(kind)
+    const publishAll = async (tx: Parameters<typeof orders.publish>[0], id: string, numbers: number[]) => {
+      for (const n of numbers) await orders.publish(tx, 'placed', { id: 'a', n }, { id })
+    }
+    await hf.transaction((tx) => publishAll(tx, 'same', [1, 1]))
+    await expect(hf.transaction((tx) => publishAll(tx, 'other', [1, 2]))).rejects.toThrow('its own id')
+    const job = hf.job('a', (_, { idempotencyKey }) => publishAll(hf, idempotencyKey, [1, 2]))
+    await hf.worker([job]).start()
+    await expect(job.run()).rejects.toThrow('its own id')
+  })
+
+  it('lockRows refuses a list, which would lock nothing', async () => {
+    const { hf } = await freshShop(kind)
+    await expect(hf.transaction((tx) => tx.lockRows('effect', { what: ['a', 'b'] }))).rejects.toThrow(
+      'one value',
+    )
+  })
+
+  it('mergeVersioned does not store a transformed value that was only passed on', async () => {
+    const { hf } = await freshShop(kind)
+    await hf.transaction(async (tx) => {
+      await tx.execute('create table dish (id text primary key, name text, price integer, version integer)')
+      await tx.execute("insert into dish values ('a', 'soup', 400, 1)")
+    })
+    const schema = z.object({ name: z.string(), price: z.coerce.number().transform((cents) => cents / 100) })
+    const { row } = await mergeVersioned(hf, 'dish', { id: 'a' }, (dish) => ({ ...dish, name: 'stew' }), {
+      schema,
+    })
+    expect(row).toEqual({ name: 'stew', price: 4 })
   })
 })

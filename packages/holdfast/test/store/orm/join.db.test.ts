@@ -123,7 +123,7 @@ describe('join on PostgreSQL', () => {
 
   it('asks the server whether a transaction is open if pg is too old to report it', async () => {
     const client = await database.pool.connect()
-    const old = { query: client.query.bind(client), escapeIdentifier: client.escapeIdentifier }
+    const old = { query: client.query.bind(client), escapeIdentifier: client.escapeIdentifier, end() {} }
     const failed = join(store, old, publish)
     await expect(failed).rejects.toThrow(/no transaction is open on the pg handle/)
     await old.query('begin')

@@ -2,7 +2,7 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import { channels } from '../../../core/diagnostics/channels.ts'
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
-import { idempotencyKey } from '../../participant/step.ts'
+import { forwardOf, idempotencyKey } from '../../participant/step.ts'
 import { isNotApplied } from './retry-policy.ts'
 
 export interface AttemptContext {
@@ -35,6 +35,10 @@ interface RunningStep {
   /** The run of its saga. */
   readonly run: object
   readonly key: string
+  /** In a compensation, a confirmation or a cancellation, returns the key of its step. */
+  readonly stepKey: (() => string) | undefined
+  /** How long after its end an operator can still retry the saga. */
+  readonly retryMs: number
   /** The number of ids and random numbers that the step has generated. */
   drawn: number
   /** The calls of `hf.once` that use this attempt's own key, and have not failed. */
@@ -52,6 +56,7 @@ interface AttemptLimits {
     /** Provides the async context of the attempt. */
     inContext<T>(run: () => Promise<T>): Promise<T>
     describe(phase: AttemptPhase, step: string): string
+    readonly retryMs: number
   }
 }
 
@@ -89,8 +94,11 @@ export async function attemptOnce<T>(
     await failpoint('saga.step.before')
     const call = { saga: sagaName, id: identity.saga, step: identity.step, phase, attempt: identity.attempt }
     const attempt = () => {
-      const running = runningStep.run({ run, key: identity.idempotencyKey, drawn: 0 }, async () =>
-        work({ ...identity, signal: controller.signal }),
+      const isFirst = forwardOf(phase) === phase
+      const stepKey = isFirst ? undefined : () => idempotencyKey(identity.caller, identity.step, 'do')
+      const running = runningStep.run(
+        { run, key: identity.idempotencyKey, stepKey, retryMs: run.retryMs, drawn: 0 },
+        async () => work({ ...identity, signal: controller.signal }),
       )
       return Promise.race([running, abandoned])
     }

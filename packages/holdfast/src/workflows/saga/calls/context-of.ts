@@ -1,5 +1,6 @@
 import { toUuid } from '../../../core/text/uuid.ts'
 import { decodeResult } from '../../../core/validation/codec.ts'
+import { runAsReplayed } from '../../../store/transaction/enclosing-scope.ts'
 import type { ForwardContext, SagaContext } from '../definition.ts'
 import type { BranchPosition } from '../execution/branch-position.ts'
 import { callAll, callRace } from './branches.ts'
@@ -38,7 +39,9 @@ const CALLS = {
 export async function callCode(root: BranchPosition): Promise<unknown> {
   const { row, env } = root.run
   const { code } = env.definition
-  return typeof code === 'function' ? code(contextOf(root), decodeResult(row.input)) : callJob(root, code)
+  return typeof code === 'function'
+    ? runAsReplayed(() => code(contextOf(root), decodeResult(row.input)))
+    : callJob(root, code)
 }
 
 /**

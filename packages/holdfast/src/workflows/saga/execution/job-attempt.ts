@@ -8,8 +8,10 @@
  * - An attempt uses a name for one transaction only. A second use would get the stored result, and silently skip its writes.
  * - An attempt ends after its transactions. Otherwise the job could complete, and its end would refuse their commits.
  */
+
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import * as v from 'valibot'
+import { HoldfastError } from '../../../core/errors/errors.ts'
 import { checkArguments, isFunction, isName } from '../../../core/validation/arguments.ts'
 import { decodeResult } from '../../../core/validation/codec.ts'
 import { durationMs, type EntriesOf, resolveOptions } from '../../../core/validation/option-schemas.ts'
@@ -53,6 +55,7 @@ export async function runJobAttempt(
     throw error
   }
   await transactions.close()
+  if (transactions.misuse !== undefined) throw transactions.misuse
   return result
 }
 
@@ -64,6 +67,8 @@ class JobTransactions {
   readonly #names = new Set<string>()
   readonly #open = new Set<Promise<unknown>>()
   #isClosed = false
+  /** The error for a repeated name. It fails the attempt even if the job has caught it, because writes were skipped. */
+  misuse: Error | undefined
 
   constructor(run: SagaRun, call: CallRow, attempt: AttemptContext) {
     this.#run = run
@@ -99,9 +104,12 @@ class JobTransactions {
     checkArguments(
       subject,
       !this.#isClosed || `the attempt has ended before "${name}" began; await each transaction`,
-      !this.#names.has(name) ||
-        `this attempt has already used the name "${name}", and a name commits only once per job; give each transaction its own name, such as "mail 17"`,
     )
+    if (this.#names.has(name)) {
+      const problem = `this attempt has already used the name "${name}", and a name commits only once per job; give each transaction its own name, such as "mail 17"`
+      this.misuse = new HoldfastError('CONFIG_INVALID', { subject, problems: [problem] })
+      throw this.misuse
+    }
     this.#attempt.signal.throwIfAborted()
     this.#names.add(name)
     try {

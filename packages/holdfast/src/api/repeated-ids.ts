@@ -1,0 +1,33 @@
+/** Consumers take two events with one id for duplicates. If one piece of work publishes both with different data, that is a mistake. */
+import { isDeepStrictEqual } from 'node:util'
+import { checkArguments } from '../core/validation/arguments.ts'
+import type { OutboundMessage } from '../messaging/outbox/message.ts'
+import type { Transaction } from '../store/store.ts'
+import { runningStep } from '../workflows/saga/attempts/single-attempt.ts'
+
+/** The payloads by topic and id, for each transaction, or for each attempt that uses its own key as the id. */
+const published = new WeakMap<object, Map<string, unknown>>()
+
+function payloadsOf(tx: Transaction, id: string): Map<string, unknown> {
+  const attempt = runningStep.getStore()
+  const work = attempt?.key === id ? attempt : tx
+  const payloads = published.get(work) ?? new Map<string, unknown>()
+  published.set(work, payloads)
+  return payloads
+}
+
+/** @throws CONFIG_INVALID if the same work has published other data under this id */
+export function notePublished(tx: Transaction, id: string, { topic, payload }: OutboundMessage): void {
+  const [payloads, name] = [payloadsOf(tx, id), `${topic}\0${id}`]
+  checkArguments(
+    'topic.publish',
+    !payloads.has(name) ||
+      isDeepStrictEqual(payloads.get(name), payload) ||
+      'another event was just published with this id, so consumers would skip this one; give each event its own id, or none',
+  )
+  payloads.set(name, payload)
+}
+
+export function noteCancelled(tx: Transaction, topic: string, id: string): void {
+  payloadsOf(tx, id).delete(`${topic}\0${id}`)
+}
