@@ -16,7 +16,6 @@ it.each(Object.entries(BACKLOGS))(
   async (_name, backlog) => {
     const few = await pagesBesideJobs(await openDatabase(), 12_000, backlog)
     const many = await pagesBesideJobs(await openDatabase(), 60_000, backlog)
-    console.log(_name, few, many)
     for (const [operation, pages] of Object.entries(few))
       expect.soft(many[operation], operation).toBeLessThan(2 * pages)
   },

@@ -140,7 +140,8 @@ it('names the session that holds a row lock, and ends only that session', async 
 
 it('offers every read and action in the studio and on the command line', async () => {
   const { hf } = await freshShop('sqlite')
-  expect(Object.keys(createAdmin(hf)).sort()).toEqual([...READS, 'run', 'plan', 'act'].sort())
+  // The studio shows the content of `workers` as part of `kinds`.
+  expect(Object.keys(createAdmin(hf)).sort()).toEqual([...READS, 'workers', 'run', 'plan', 'act'].sort())
   const renamed: Record<string, string> = {
     'data.erase': 'erase',
   }
