@@ -54,6 +54,7 @@ export const STORED_TIMES: Readonly<Record<string, StoredTimes>> = {
   },
   replica_conflict: { key: ['id'], past: ['at_ms'] },
   audit: { key: ['id'], past: ['at_ms'] },
+  history: { key: ['scope'], past: ['at_ms'] },
   replica_ack: { key: ['change_id'], past: ['at_ms'] },
 }
 
