@@ -26,7 +26,7 @@ const world = openTwoPhase({
 await world.twoPhase.check()
 const definition = moveSaga(world)
 if (mode === 'stop') failpoints.arm(points[0] as string, 'stop', { times: 1 })
-const runner = await startRunner(world.orders, [definition], { ttlMs: 1_500 })
+const runner = await startRunner(world.orders, [definition], { ttlMs: 1_500, concurrency: points.length })
 if (mode === 'stop') {
   const handle = await definition.start(world.orders, { fails: false }, { id: 'stopped' })
   await handle.result()
