@@ -118,7 +118,7 @@ it('no periodic statement reads rows in proportion to its table', async () => {
       /holdfast_idempotency_record.*retention_ms </s,
       /poll_at_ms/,
       /holdfast_queue_step/,
-      /with recursive statuses/,
+      /with recursive names/,
       /min\(begun_at_ms\) from .*holdfast_two_phase"/,
       /holdfast_replica_conflict" as expired/,
     ]

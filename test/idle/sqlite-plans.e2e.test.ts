@@ -13,10 +13,14 @@ import { FIXED } from './fill.ts'
 
 /** These have one row per definition. */
 const SMALL = [...FIXED, 'queue_group', 'saga_schedule']
-/** The first stops at its first row. The second is `repartition`, which runs once when a consumer starts. */
+/**
+ * The first stops at its first row. The second is `repartition`, which runs once when a consumer starts. The third samples
+ * 1,000 rows for the history.
+ */
 const HARMLESS = [
   /^SCAN holdfast_outbox_key_queue .* as is_behind/s,
   /: select distinct coalesce\(message_key/,
+  /^SCAN (holdfast_(?:inbox_parked|outbox|outbox_parked)): insert into "holdfast_history".*"\1" limit 1000\)/s,
 ]
 
 it.each(['queue', 'broker'])('no statement scans a table that can grow, with the %s', async (route) => {

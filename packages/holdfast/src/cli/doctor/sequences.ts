@@ -1,6 +1,6 @@
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { namesOf } from '../../store/migrations/ddl.ts'
-import { literal } from '../../store/sql/literal.ts'
+import { literal } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import { type DoctorFinding, note, ok, problem } from './finding.ts'
 

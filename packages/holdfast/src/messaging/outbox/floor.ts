@@ -11,8 +11,7 @@
  * See docs/design/0052-flat-cost.md.
  */
 import { type Ddl, quoteBody } from '../../store/migrations/ddl.ts'
-import { literal } from '../../store/sql/literal.ts'
-import { type Sql, sql } from '../../store/sql/sql.ts'
+import { literal, type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 
 /** A read from the very beginning finds rows that were put back by hand. It runs at the start, and this often. */

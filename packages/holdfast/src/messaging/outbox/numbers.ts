@@ -9,7 +9,7 @@
  * lost with the other two, and so that no rollback or snapshot hides it.
  */
 import { type Ddl, quoteBody } from '../../store/migrations/ddl.ts'
-import { literal } from '../../store/sql/literal.ts'
+import { literal } from '../../store/sql/sql.ts'
 import { INDEX_SCANS_ONLY } from './floor.ts'
 
 export const outboxNumbers: Ddl = ({ table, nameOf, isQualified }, { dialect }) => {

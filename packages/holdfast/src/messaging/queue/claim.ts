@@ -10,7 +10,7 @@
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import type { LeaseEpoch } from '../../primitives/idempotency/record.ts'
-import { replanned } from '../../store/sql/replanned.ts'
+import { replanned } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Transaction } from '../../store/store.ts'
 import type { Delivery } from '../broker/broker.ts'

@@ -1,7 +1,7 @@
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { parseJsonOr } from '../../core/validation/json.ts'
 import { EXPIRY_BATCH, type Sweep } from '../../primitives/worker/expiry.ts'
-import { replanned } from '../../store/sql/replanned.ts'
+import { replanned } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { RETENTION_HEADER } from '../broker/record.ts'

@@ -1,5 +1,5 @@
 /** Deletes rows whose stored lifetime has ended. No option of the deleting process has any effect on that. */
-import { replanned } from '../../store/sql/replanned.ts'
+import { replanned } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 

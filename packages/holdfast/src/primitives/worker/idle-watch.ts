@@ -10,7 +10,7 @@ import { isHoldfastError } from '../../core/errors/errors.ts'
 import { systemClock } from '../../core/time/clock.ts'
 import { after } from '../../core/time/timer.ts'
 import { engineOf } from '../../store/orm/engine-of.ts'
-import { replanned } from '../../store/sql/replanned.ts'
+import { replanned } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 

@@ -1,6 +1,6 @@
 import * as v from 'valibot'
 import { count, storedName } from '../../core/validation/option-schemas.ts'
-import { replanned } from '../../store/sql/replanned.ts'
+import { replanned } from '../../store/sql/planner.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import type { Collection } from './collection.ts'

@@ -1,7 +1,7 @@
 /** A page of records, as both sides of an exchange read it for the other side and merge it. */
 
 import { isHoldfastError } from '../../core/errors/errors.ts'
-import { replanned } from '../../store/sql/replanned.ts'
+import { replanned } from '../../store/sql/planner.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import type { ReplicaId } from '../crdt/index.ts'

@@ -12,7 +12,7 @@
  */
 
 import type { Expiry } from '../../primitives/worker/expiry.ts'
-import { replanned } from '../../store/sql/replanned.ts'
+import { replanned } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { mergeVectors } from '../crdt/version-vector.ts'

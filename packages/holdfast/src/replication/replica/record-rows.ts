@@ -1,7 +1,7 @@
 /** The SQL statements for the table `replica_record`. */
 
 import { HoldfastError } from '../../core/errors/errors.ts'
-import { replanned } from '../../store/sql/replanned.ts'
+import { replanned } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { decodeVector, type VersionVector } from '../crdt/index.ts'

@@ -8,7 +8,7 @@
  * The trigger serves every client alike, and exists only if Citus does. See docs/design/0053-shards.md.
  */
 
-import { literal } from '../sql/literal.ts'
+import { literal } from '../sql/sql.ts'
 import type { Store } from '../store.ts'
 import { HAS_CITUS, NO_ANCHORS, placementProblemSql, unanchored } from '../transaction/citus-placement.ts'
 import { namesOf, quoteBody } from './ddl.ts'

@@ -4,7 +4,7 @@
  * On PostgreSQL, each version is one DO block that first reads the stored version. The block is therefore atomic
  * in any migration tool, and does nothing if it runs again.
  */
-import { literal } from '../sql/literal.ts'
+import { literal } from '../sql/sql.ts'
 import type { Store } from '../store.ts'
 import { anchorSql, withCitusSettings } from './citus-sql.ts'
 import { buildDdl, type Ddl, type MigrationNames, namesOf, quoteBody } from './ddl.ts'

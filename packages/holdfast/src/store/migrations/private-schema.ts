@@ -5,7 +5,7 @@
  * use it for anonymous visitors. The first migration therefore revokes these grants. Later migrations leave
  * all grants alone, because the team may have made them on purpose.
  */
-import { literal } from '../sql/literal.ts'
+import { literal } from '../sql/sql.ts'
 import type { Store } from '../store.ts'
 
 /** The schema of Holdfast's tables on PostgreSQL, unless the application names another one. */

@@ -3,9 +3,8 @@
  * process or language sends it. The copy is sealed too, so at most one of the two ever accepts work.
  */
 
-import { literal } from '../sql/literal.ts'
 import { REMOVED_MESSAGE, SEALED } from '../sql/sealed.ts'
-import { sql } from '../sql/sql.ts'
+import { literal, sql } from '../sql/sql.ts'
 import type { Store, Transaction } from '../store.ts'
 import { tablesOf } from '../transaction/citus-placement.ts'
 import { withCitusSettings } from './citus-sql.ts'

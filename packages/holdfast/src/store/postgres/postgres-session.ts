@@ -1,7 +1,7 @@
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import type { BorrowedClient } from '../engine/borrowed-client.ts'
 import type { BeginOptions, Session, Statement, StatementResult } from '../engine/engine.ts'
-import { BY_INDEX, PLAN_BY_INDEX } from '../sql/by-index.ts'
+import { BY_INDEX, PLAN_BY_INDEX } from '../sql/planner.ts'
 import type { PreparedEnd } from '../store.ts'
 import { DelayedBegin } from './postgres-begin.ts'
 import { PostgresBorrowedClient } from './postgres-borrowed-client.ts'

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import type { RowLockRequest, Statement, StatementResult, Statements } from '../engine/engine.ts'
-import { REPLAN } from '../sql/replanned.ts'
+import { REPLAN } from '../sql/planner.ts'
 import { compileSql, type Sql, type SqlValue, sql } from '../sql/sql.ts'
 import type { Row } from '../store.ts'
 import type { PgResultLike } from './postgres-client.ts'

@@ -233,3 +233,9 @@ function getOrCreate<K extends WeakKey, V>(map: WeakMap<K, V>, key: K, make: () 
   }
   return entry
 }
+
+/** Escapes `$` too, so that a name cannot end the surrounding block. */
+export function literal(text: string): string {
+  const quoted = text.replaceAll("'", "''")
+  return /[\\$]/.test(text) ? `E'${quoted.replaceAll('\\', '\\\\').replaceAll('$', '\\x24')}'` : `'${quoted}'`
+}

@@ -1,6 +1,5 @@
 /** Finds out whether a store is safe on Citus. migrations/citus-sql.ts explains the anchors. */
-import { literal } from '../sql/literal.ts'
-import { compileSql } from '../sql/sql.ts'
+import { compileSql, literal } from '../sql/sql.ts'
 import type { Store } from '../store.ts'
 
 export const HAS_CITUS = "to_regclass('pg_catalog.pg_dist_partition') is not null"

@@ -1,6 +1,6 @@
 import { asOwnWork } from '../../../core/diagnostics/channels.ts'
 import { isHoldfastError } from '../../../core/errors/errors.ts'
-import { replanned } from '../../../store/sql/replanned.ts'
+import { replanned } from '../../../store/sql/planner.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { BegunTransaction, Store } from '../../../store/store.ts'
 import type { Count, Redact } from '../model.ts'

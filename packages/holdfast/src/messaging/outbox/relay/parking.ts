@@ -24,7 +24,7 @@
  */
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { errorJson } from '../../../core/error-record.ts'
-import { replanned } from '../../../store/sql/replanned.ts'
+import { replanned } from '../../../store/sql/planner.ts'
 import { type Sql, type SqlValue, sql } from '../../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../../store/store.ts'
 import { putDeadLetters } from '../../dead-letters/insert-dead-letter.ts'

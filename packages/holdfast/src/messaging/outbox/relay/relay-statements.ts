@@ -10,7 +10,7 @@
 
 import { fromFloor } from '../../../primitives/worker/due-floor.ts'
 import type { Dialect, InsertColumn } from '../../../store/sql/dialect.ts'
-import { replanned } from '../../../store/sql/replanned.ts'
+import { replanned } from '../../../store/sql/planner.ts'
 import { type Sql, type SqlValue, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import type { Message } from '../../broker/broker.ts'

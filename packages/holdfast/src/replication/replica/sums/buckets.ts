@@ -4,7 +4,7 @@
  * buckets are computed from one index.
  */
 
-import { replanned } from '../../../store/sql/replanned.ts'
+import { replanned } from '../../../store/sql/planner.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import { readStoredSums, STORED_DIGITS } from './stored-sums.ts'

@@ -9,7 +9,7 @@
  * apply, and the next reader computes all sums from the records.
  */
 import type { Sweep } from '../../../primitives/worker/expiry.ts'
-import { replanned } from '../../../store/sql/replanned.ts'
+import { replanned } from '../../../store/sql/planner.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../../store/store.ts'
 import { LEAF_SHIFT, SUM_MASK } from './tables.ts'

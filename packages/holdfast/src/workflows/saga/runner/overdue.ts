@@ -1,5 +1,4 @@
-import { byIndex } from '../../../store/sql/by-index.ts'
-import { constantLimit, evaluatedOnce } from '../../../store/sql/planner.ts'
+import { byIndex, constantLimit, evaluatedOnce } from '../../../store/sql/planner.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import { isPastNoReturn } from '../journal/signals.ts'

@@ -1,6 +1,6 @@
 import { barrierExpiry } from '../../../primitives/idempotency/tables.ts'
 import { Cleanup, type Expiry } from '../../../primitives/worker/expiry.ts'
-import { replanned } from '../../../store/sql/replanned.ts'
+import { replanned } from '../../../store/sql/planner.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../../store/store.ts'
 import type { AnySaga } from '../definition.ts'
