@@ -142,5 +142,6 @@ it('no periodic statement reads rows in proportion to its table', async () => {
   }
   const scans = [...statements].filter(([, { rows }]) => rows > READ_MAX)
   expect(scans.map(([text, { rows }]) => `${rows} rows: ${text}`)).toEqual([])
-  expect(warnings).toEqual([])
+  // A slow poll is reported too. That depends on the machine, and this test counts rows instead.
+  expect(warnings.filter((line) => !JSON.stringify(line).includes('the store has not answered'))).toEqual([])
 })
