@@ -377,7 +377,11 @@ begin
   if current_setting('transaction_isolation') <> 'read committed' then
     return null;
   end if;
-  perform pg_advisory_xact_lock(lock_id);
+  begin
+    perform pg_advisory_xact_lock(lock_id);
+  exception when lock_not_available then
+    return null;
+  end;
   return array(
     select coalesce(saga_key, '') from "holdfast"."holdfast_saga" where state = 'running' and name = saga_name
     union all select coalesce(saga_key, '') from "holdfast"."holdfast_saga" where held_epoch is not null and phase <> 'forward' and name = saga_name
@@ -886,216 +890,216 @@ INSERT INTO holdfast.holdfast_consumer VALUES
 	('tickets', 'kitchen', 'kitchen', 0, NULL, NULL),
 	('replies', 'sagas', 'sagas', 0, NULL, NULL);
 INSERT INTO holdfast.holdfast_dead_letter VALUES
-	('76e59735-ae49-44f9-957b-96b4a9887311', 'inbox/billing', 7, 1, 0, NULL, 0, 1798571945482, 1798571944627, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+	('f8f3f9a2-6e86-409f-983e-ae82ec96dc45', 'inbox/billing', 7, 1, 0, NULL, 0, 1798579854199, 1798579853797, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 INSERT INTO holdfast.holdfast_fence VALUES
-	('import', 1798571946195000, 'host:32023:8:342f7603-d18f/1');
+	('import', 1798579854422000, 'host:12806:8:52b68ced-e8ef/1');
 INSERT INTO holdfast.holdfast_heartbeat VALUES
-	('c6331cdd-165a-4b20-862c-77b22d1f6be5', 1, 1798571954022, 10000),
-	('9083b21a-162b-4f66-9d5e-b80206afc9b4', 2, 1798571954919, 10000),
-	('18d1b9ab-50f6-4bfa-b190-e29e0edd7f27', 2, 1798571956280, 10000);
+	('ec615f6b-7e5f-46e1-aebd-e3ecd484ad17', 1, 1798579863518, 10000),
+	('0a14fc1c-f96a-45f8-a0f9-8c0868c760e3', 3, 1798579863913, 10000),
+	('d7e05a6d-d38a-4edc-97d0-9b4e9dcce3a1', 3, 1798579864457, 10000);
 INSERT INTO holdfast.holdfast_history VALUES
-	(1798571940000, '', 4, 5, 1015),
-	(1798571940000, 'inbox/billing/orders', 1, 2, 1015),
-	(1798571940000, 'inbox/kitchen/tickets', 2, 0, 0),
-	(1798571940000, 'inbox/mail/orders', 0, 0, 1015),
-	(1798571940000, 'saga/checkout', 1, 3, 0);
+	(1798579800000, '', 4, 5, 414),
+	(1798579800000, 'inbox/billing/orders', 1, 2, 414),
+	(1798579800000, 'inbox/kitchen/tickets', 2, 0, 0),
+	(1798579800000, 'inbox/mail/orders', 0, 0, 414),
+	(1798579800000, 'saga/checkout', 1, 3, 0);
 INSERT INTO holdfast.holdfast_id_counter VALUES
 	('ids', 1, 4096);
 INSERT INTO holdfast.holdfast_idempotency_record VALUES
-	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798571944597, 315360000000),
-	('inbox/billing', 'handled', 'orders', 1, NULL, 1798571945416, 315360000000),
-	('inbox/billing', 'dead', 'orders', 1, NULL, 1798571945469, 315360000000),
-	('inbox/kitchen', 'asking~19pbdqhinv/cook:do', 'tickets', 1, NULL, 1798571945486, 604800000),
-	('participant/messages', 'asking~19pbdqhinv', '', 0, NULL, 1798571945506, 315360000000),
-	('participant/messages', 'asking~19pbdqhinv', 'cook/do', 0, NULL, 1798571945506, 315360000000),
-	('inbox/kitchen', 'cancelled~sia7px7qh/cook:do', 'tickets', 1, NULL, 1798571945558, 604800000),
-	('participant/messages', 'cancelled~sia7px7qh', '', 0, NULL, 1798571945562, 315360000000),
-	('participant/messages', 'cancelled~sia7px7qh', 'cook/do', 0, NULL, 1798571945562, 315360000000);
+	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798579853785, 315360000000),
+	('inbox/kitchen', 'cancelled~whq2bbd75/cook:do', 'tickets', 1, NULL, 1798579854172, 604800000),
+	('inbox/kitchen', 'asking~o1c5r8wu/cook:do', 'tickets', 1, NULL, 1798579854172, 604800000),
+	('participant/messages', 'asking~o1c5r8wu', '', 0, NULL, 1798579854174, 315360000000),
+	('participant/messages', 'asking~o1c5r8wu', 'cook/do', 0, NULL, 1798579854174, 315360000000),
+	('participant/messages', 'cancelled~whq2bbd75', '', 0, NULL, 1798579854175, 315360000000),
+	('participant/messages', 'cancelled~whq2bbd75', 'cook/do', 0, NULL, 1798579854175, 315360000000),
+	('inbox/billing', 'dead', 'orders', 1, NULL, 1798579854198, 315360000000),
+	('inbox/billing', 'handled', 'orders', 1, NULL, 1798579854204, 315360000000);
 INSERT INTO holdfast.holdfast_inbox_parked VALUES
-	('inbox/billing', 'orders', 1, 'key parked', 1798571945039001, 2, 1798571944887, 1798618074039, '1798571944631', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
-	('inbox/billing', 'orders', 1, 'key parked', 1798571945039002, 1, 1798571944887, 1798571945529, '1798571944633', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
+	('inbox/billing', 'orders', 1, 'key parked', 1798579854092001, 2, 1798579853889, 1798661204439, '1798579853799', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
+	('inbox/billing', 'orders', 1, 'key parked', 1798579854092002, 1, 1798579853889, 1798579854191, '1798579853800', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
 INSERT INTO holdfast.holdfast_inbox_session VALUES
-	('inbox/billing/orders', 5, 'host:32023:11:342f7603-d18f'),
-	('inbox/billing/orders', 1, 'host:32023:11:342f7603-d18f'),
-	('inbox/billing/orders', 3, 'host:32023:11:342f7603-d18f'),
-	('inbox/billing/orders', 0, 'host:32023:11:342f7603-d18f'),
-	('inbox/billing/orders', 2, 'host:32023:11:342f7603-d18f'),
-	('inbox/billing/orders', 4, 'host:32023:11:342f7603-d18f'),
-	('inbox/billing/orders', 6, 'host:32023:11:342f7603-d18f'),
-	('inbox/sagas/replies', 1, 'host:32023:13:342f7603-d18f'),
-	('inbox/sagas/replies', 2, 'host:32023:13:342f7603-d18f'),
-	('inbox/sagas/replies', 0, 'host:32023:13:342f7603-d18f'),
-	('inbox/billing/orders', 7, 'host:32023:11:342f7603-d18f'),
-	('inbox/sagas/replies', 3, 'host:32023:13:342f7603-d18f'),
-	('inbox/sagas/replies', 4, 'host:32023:13:342f7603-d18f'),
-	('inbox/sagas/replies', 6, 'host:32023:13:342f7603-d18f'),
-	('inbox/sagas/replies', 7, 'host:32023:13:342f7603-d18f'),
-	('inbox/sagas/replies', 5, 'host:32023:13:342f7603-d18f'),
-	('inbox/kitchen/tickets', 2, 'host:32023:12:342f7603-d18f'),
-	('inbox/kitchen/tickets', 0, 'host:32023:12:342f7603-d18f'),
-	('inbox/kitchen/tickets', 3, 'host:32023:12:342f7603-d18f'),
-	('inbox/kitchen/tickets', 1, 'host:32023:12:342f7603-d18f'),
-	('inbox/kitchen/tickets', 5, 'host:32023:12:342f7603-d18f'),
-	('inbox/kitchen/tickets', 7, 'host:32023:12:342f7603-d18f'),
-	('inbox/kitchen/tickets', 4, 'host:32023:12:342f7603-d18f'),
-	('inbox/kitchen/tickets', 6, 'host:32023:12:342f7603-d18f');
+	('inbox/kitchen/tickets', 0, 'host:12806:12:52b68ced-e8ef'),
+	('inbox/kitchen/tickets', 1, 'host:12806:12:52b68ced-e8ef'),
+	('inbox/kitchen/tickets', 3, 'host:12806:12:52b68ced-e8ef'),
+	('inbox/kitchen/tickets', 2, 'host:12806:12:52b68ced-e8ef'),
+	('inbox/kitchen/tickets', 4, 'host:12806:12:52b68ced-e8ef'),
+	('inbox/kitchen/tickets', 5, 'host:12806:12:52b68ced-e8ef'),
+	('inbox/kitchen/tickets', 7, 'host:12806:12:52b68ced-e8ef'),
+	('inbox/kitchen/tickets', 6, 'host:12806:12:52b68ced-e8ef'),
+	('inbox/billing/orders', 0, 'host:12806:11:52b68ced-e8ef'),
+	('inbox/billing/orders', 1, 'host:12806:11:52b68ced-e8ef'),
+	('inbox/billing/orders', 2, 'host:12806:11:52b68ced-e8ef'),
+	('inbox/billing/orders', 3, 'host:12806:11:52b68ced-e8ef'),
+	('inbox/billing/orders', 5, 'host:12806:11:52b68ced-e8ef'),
+	('inbox/billing/orders', 6, 'host:12806:11:52b68ced-e8ef'),
+	('inbox/billing/orders', 4, 'host:12806:11:52b68ced-e8ef'),
+	('inbox/billing/orders', 7, 'host:12806:11:52b68ced-e8ef'),
+	('inbox/sagas/replies', 0, 'host:12806:13:52b68ced-e8ef'),
+	('inbox/sagas/replies', 1, 'host:12806:13:52b68ced-e8ef'),
+	('inbox/sagas/replies', 3, 'host:12806:13:52b68ced-e8ef'),
+	('inbox/sagas/replies', 4, 'host:12806:13:52b68ced-e8ef'),
+	('inbox/sagas/replies', 5, 'host:12806:13:52b68ced-e8ef'),
+	('inbox/sagas/replies', 6, 'host:12806:13:52b68ced-e8ef'),
+	('inbox/sagas/replies', 7, 'host:12806:13:52b68ced-e8ef'),
+	('inbox/sagas/replies', 2, 'host:12806:13:52b68ced-e8ef');
 INSERT INTO holdfast.holdfast_lease VALUES
-	('drained', 'inbox/mail/orders', 'drain', 1, 1798571944518, 600000, NULL),
-	('drained', 'outbox/default', 'drain', 1, 1798571944518, 600000, NULL),
-	('inbox/mail/orders', '0', 'host:32023:2:342f7603-d18f', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '1', 'host:32023:2:342f7603-d18f', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '5', 'host:32023:2:342f7603-d18f', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '4', 'host:32023:2:342f7603-d18f', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '6', 'host:32023:2:342f7603-d18f', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '3', 'host:32023:2:342f7603-d18f', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '2', 'host:32023:2:342f7603-d18f', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '7', 'host:32023:2:342f7603-d18f', 1, 0, 10000, NULL),
-	('inbox/billing/orders', '0', 'host:32023:11:342f7603-d18f', 2, 1798571956289, 10000, NULL),
-	('inbox/sagas/replies', '0', 'host:32023:13:342f7603-d18f', 2, 1798571956294, 10000, NULL),
-	('inbox/sagas/replies', '1', 'host:32023:13:342f7603-d18f', 2, 1798571956294, 10000, NULL),
-	('inbox/sagas/replies', '2', 'host:32023:13:342f7603-d18f', 2, 1798571956294, 10000, NULL),
-	('inbox/sagas/replies', '3', 'host:32023:13:342f7603-d18f', 2, 1798571956294, 10000, NULL),
-	('inbox/sagas/replies', '4', 'host:32023:13:342f7603-d18f', 2, 1798571956294, 10000, NULL),
-	('inbox/sagas/replies', '5', 'host:32023:13:342f7603-d18f', 2, 1798571956294, 10000, NULL),
-	('inbox/sagas/replies', '6', 'host:32023:13:342f7603-d18f', 2, 1798571956294, 10000, NULL),
-	('inbox/sagas/replies', '7', 'host:32023:13:342f7603-d18f', 2, 1798571956294, 10000, NULL),
-	('inbox/billing/orders', '1', 'host:32023:11:342f7603-d18f', 2, 1798571956289, 10000, NULL),
-	('inbox/billing/orders', '2', 'host:32023:11:342f7603-d18f', 2, 1798571956289, 10000, NULL),
-	('inbox/billing/orders', '3', 'host:32023:11:342f7603-d18f', 2, 1798571956289, 10000, NULL),
-	('inbox/billing/orders', '4', 'host:32023:11:342f7603-d18f', 2, 1798571956289, 10000, NULL),
-	('inbox/billing/orders', '5', 'host:32023:11:342f7603-d18f', 2, 1798571956289, 10000, NULL),
-	('inbox/billing/orders', '6', 'host:32023:11:342f7603-d18f', 2, 1798571956289, 10000, NULL),
-	('inbox/billing/orders', '7', 'host:32023:11:342f7603-d18f', 2, 1798571956289, 10000, NULL),
-	('drained', 'inbox/billing/orders', 'drain', 1, 1798571945909, 600000, NULL),
-	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798571945909, 600000, NULL),
-	('drained', 'inbox/sagas/replies', 'drain', 1, 1798571945909, 600000, NULL),
-	('drained', 'saga/checkout', 'drain', 1, 1798571945909, 600000, NULL),
-	('drained', 'saga/child', 'drain', 1, 1798571945909, 600000, NULL),
-	('drained', 'saga/index', 'drain', 1, 1798571945909, 600000, NULL),
-	('drained', 'saga/report', 'drain', 1, 1798571945909, 600000, NULL),
-	('drained', 'schedule/report', 'drain', 1, 1798571945909, 600000, NULL),
-	('saga-runners/members', 'host:32023:9:342f7603-d18f', 'host:32023:9:342f7603-d18f', 1, 1798571956274, 10000, NULL),
-	('inbox/billing/orders/members', 'host:32023:11:342f7603-d18f', 'host:32023:11:342f7603-d18f', 1, 1798571956278, 10000, NULL),
-	('outbox/default/members', 'host:32023:10:342f7603-d18f', 'host:32023:10:342f7603-d18f', 1, 1798571956279, 10000, NULL),
-	('inbox/sagas/replies/members', 'host:32023:13:342f7603-d18f', 'host:32023:13:342f7603-d18f', 1, 1798571956284, 10000, NULL),
-	('inbox/kitchen/tickets/members', 'host:32023:12:342f7603-d18f', 'host:32023:12:342f7603-d18f', 1, 1798571956328, 10000, NULL),
-	('outbox/default', 'mover', 'host:32023:10:342f7603-d18f', 1, 1798571956386, 10000, NULL),
-	('inbox/kitchen/tickets', '0', 'host:32023:12:342f7603-d18f', 2, 1798571956412, 10000, NULL),
-	('inbox/kitchen/tickets', '1', 'host:32023:12:342f7603-d18f', 2, 1798571956412, 10000, NULL),
-	('inbox/kitchen/tickets', '2', 'host:32023:12:342f7603-d18f', 2, 1798571956412, 10000, NULL),
-	('inbox/kitchen/tickets', '3', 'host:32023:12:342f7603-d18f', 2, 1798571956412, 10000, NULL),
-	('inbox/kitchen/tickets', '4', 'host:32023:12:342f7603-d18f', 2, 1798571956412, 10000, NULL),
-	('inbox/kitchen/tickets', '5', 'host:32023:12:342f7603-d18f', 2, 1798571956412, 10000, NULL),
-	('inbox/kitchen/tickets', '6', 'host:32023:12:342f7603-d18f', 2, 1798571956412, 10000, NULL),
-	('inbox/kitchen/tickets', '7', 'host:32023:12:342f7603-d18f', 2, 1798571956412, 10000, NULL);
+	('drained', 'inbox/mail/orders', 'drain', 1, 1798579853757, 600000, NULL),
+	('drained', 'outbox/default', 'drain', 1, 1798579853757, 600000, NULL),
+	('inbox/mail/orders', '0', 'host:12806:2:52b68ced-e8ef', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '1', 'host:12806:2:52b68ced-e8ef', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '2', 'host:12806:2:52b68ced-e8ef', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '3', 'host:12806:2:52b68ced-e8ef', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '6', 'host:12806:2:52b68ced-e8ef', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '4', 'host:12806:2:52b68ced-e8ef', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '5', 'host:12806:2:52b68ced-e8ef', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '7', 'host:12806:2:52b68ced-e8ef', 1, 0, 10000, NULL),
+	('inbox/kitchen/tickets', '0', 'host:12806:12:52b68ced-e8ef', 2, 1798579864479, 10000, NULL),
+	('inbox/kitchen/tickets', '1', 'host:12806:12:52b68ced-e8ef', 2, 1798579864479, 10000, NULL),
+	('inbox/kitchen/tickets', '2', 'host:12806:12:52b68ced-e8ef', 2, 1798579864479, 10000, NULL),
+	('inbox/kitchen/tickets', '3', 'host:12806:12:52b68ced-e8ef', 2, 1798579864479, 10000, NULL),
+	('inbox/kitchen/tickets', '4', 'host:12806:12:52b68ced-e8ef', 2, 1798579864479, 10000, NULL),
+	('inbox/kitchen/tickets', '5', 'host:12806:12:52b68ced-e8ef', 2, 1798579864479, 10000, NULL),
+	('inbox/kitchen/tickets', '6', 'host:12806:12:52b68ced-e8ef', 2, 1798579864479, 10000, NULL),
+	('drained', 'inbox/billing/orders', 'drain', 1, 1798579854305, 600000, NULL),
+	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798579854305, 600000, NULL),
+	('drained', 'inbox/sagas/replies', 'drain', 1, 1798579854305, 600000, NULL),
+	('drained', 'saga/checkout', 'drain', 1, 1798579854305, 600000, NULL),
+	('drained', 'saga/child', 'drain', 1, 1798579854305, 600000, NULL),
+	('drained', 'saga/index', 'drain', 1, 1798579854305, 600000, NULL),
+	('drained', 'saga/report', 'drain', 1, 1798579854305, 600000, NULL),
+	('drained', 'schedule/report', 'drain', 1, 1798579854305, 600000, NULL),
+	('inbox/kitchen/tickets', '7', 'host:12806:12:52b68ced-e8ef', 2, 1798579864479, 10000, NULL),
+	('inbox/sagas/replies', '0', 'host:12806:13:52b68ced-e8ef', 2, 1798579864491, 10000, NULL),
+	('inbox/sagas/replies', '1', 'host:12806:13:52b68ced-e8ef', 2, 1798579864491, 10000, NULL),
+	('inbox/sagas/replies', '2', 'host:12806:13:52b68ced-e8ef', 2, 1798579864491, 10000, NULL),
+	('inbox/sagas/replies', '3', 'host:12806:13:52b68ced-e8ef', 2, 1798579864491, 10000, NULL),
+	('inbox/sagas/replies', '4', 'host:12806:13:52b68ced-e8ef', 2, 1798579864491, 10000, NULL),
+	('inbox/sagas/replies', '5', 'host:12806:13:52b68ced-e8ef', 2, 1798579864491, 10000, NULL),
+	('inbox/sagas/replies', '6', 'host:12806:13:52b68ced-e8ef', 2, 1798579864491, 10000, NULL),
+	('inbox/sagas/replies', '7', 'host:12806:13:52b68ced-e8ef', 2, 1798579864491, 10000, NULL),
+	('inbox/billing/orders/members', 'host:12806:11:52b68ced-e8ef', 'host:12806:11:52b68ced-e8ef', 1, 1798579864459, 10000, NULL),
+	('inbox/billing/orders', '0', 'host:12806:11:52b68ced-e8ef', 2, 1798579864486, 10000, NULL),
+	('inbox/billing/orders', '1', 'host:12806:11:52b68ced-e8ef', 2, 1798579864486, 10000, NULL),
+	('inbox/billing/orders', '2', 'host:12806:11:52b68ced-e8ef', 2, 1798579864486, 10000, NULL),
+	('inbox/billing/orders', '3', 'host:12806:11:52b68ced-e8ef', 2, 1798579864486, 10000, NULL),
+	('inbox/billing/orders', '4', 'host:12806:11:52b68ced-e8ef', 2, 1798579864486, 10000, NULL),
+	('inbox/billing/orders', '5', 'host:12806:11:52b68ced-e8ef', 2, 1798579864486, 10000, NULL),
+	('inbox/billing/orders', '6', 'host:12806:11:52b68ced-e8ef', 2, 1798579864486, 10000, NULL),
+	('inbox/billing/orders', '7', 'host:12806:11:52b68ced-e8ef', 2, 1798579864486, 10000, NULL),
+	('saga-runners/members', 'host:12806:9:52b68ced-e8ef', 'host:12806:9:52b68ced-e8ef', 1, 1798579864449, 10000, NULL),
+	('outbox/default/members', 'host:12806:10:52b68ced-e8ef', 'host:12806:10:52b68ced-e8ef', 1, 1798579864455, 10000, NULL),
+	('inbox/kitchen/tickets/members', 'host:12806:12:52b68ced-e8ef', 'host:12806:12:52b68ced-e8ef', 1, 1798579864458, 10000, NULL),
+	('outbox/default', 'mover', 'host:12806:10:52b68ced-e8ef', 1, 1798579864478, 10000, NULL),
+	('inbox/sagas/replies/members', 'host:12806:13:52b68ced-e8ef', 'host:12806:13:52b68ced-e8ef', 1, 1798579864470, 10000, NULL);
 INSERT INTO holdfast.holdfast_lock VALUES
-	('import', 1798571946195000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:32023:8:342f7603-d18f/1", "leftMs": 5000}]', 1798571946195, 499604);
+	('import', 1798579854422000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:12806:8:52b68ced-e8ef/1", "leftMs": 5000}]', 1798579854422, 499606);
 INSERT INTO holdfast.holdfast_outbox VALUES
-	('replica', 6, 0, 7, 1798571946552, NULL, '6b23b112-a93e-4f71-8039-b89281b570e3', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2c33df220-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798571946528001]],"alive":[["berlin",1798571946528001,{"at":"01a2c33df220-0000-berlin","value":"soup"}]]}}', NULL),
-	('default', 9, 1, 8, 1798571946553, NULL, '73f0d1cf-50a6-4b46-a234-f504585a80fa', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
+	('replica', 6, 0, 7, 1798579854584, NULL, 'e0f9e42f-f95b-488f-8c60-b6af5f4b8df1', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2c3b69cee-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798579854574001]],"alive":[["berlin",1798579854574001,{"at":"01a2c3b69cee-0000-berlin","value":"soup"}]]}}', NULL),
+	('default', 9, 1, 8, 1798579854585, NULL, '849ab7d2-f190-46e9-95bd-b8af13d6e925', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_outbox_floor VALUES
-	('default', 2, '1798571943.32793 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
+	('default', 2, '1798579853.26866 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
 INSERT INTO holdfast.holdfast_outbox_later VALUES
-	(1, 'default', 13, 1798658344637, 1798571944637, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
+	(1, 'default', 13, 1798666253801, 1798579853802, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_queue_group VALUES
-	(18843978532359, 'orders', 'mail', 8),
-	(51337549560911, 'orders', 'billing', 8),
-	(54021680308155, 'replies', 'sagas', 8),
-	(21334434609808, 'tickets', 'kitchen', 8);
+	(131254335043894, 'orders', 'mail', 8),
+	(52920820902771, 'tickets', 'kitchen', 8),
+	(105344760503930, 'replies', 'sagas', 8),
+	(140721129448679, 'orders', 'billing', 8);
 INSERT INTO holdfast.holdfast_queue_head VALUES
 	(1, 6, NULL);
 INSERT INTO holdfast.holdfast_queue_message VALUES
-	(0, 1798571944618, 1798571944887, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
-	(1, 1798571944627, 1798571944887, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
-	(2, 1798571944631, 1798571944887, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
-	(3, 1798571944633, 1798571944887, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
-	(4, 1798571945417, 1798571945438, 11, 0, 'tickets', 'asking~19pbdqhinv/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~19pbdqhinv","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
-	(5, 1798571945417, 1798571945438, 15, 0, 'tickets', 'cancelled~sia7px7qh/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~sia7px7qh","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+	(0, 1798579853794, 1798579853889, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
+	(1, 1798579853797, 1798579853889, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
+	(2, 1798579853799, 1798579853889, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
+	(3, 1798579853800, 1798579853889, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
+	(4, 1798579854065, 1798579854095, 11, 0, 'tickets', 'asking~o1c5r8wu/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~o1c5r8wu","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
+	(5, 1798579854065, 1798579854095, 15, 0, 'tickets', 'cancelled~whq2bbd75/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~whq2bbd75","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 INSERT INTO holdfast.holdfast_queue_pending VALUES
-	(18843978532359, 0, 1798571944887, 5),
-	(18843978532359, 1, 1798571944887, 7),
-	(18843978532359, 2, 1798571944887, 1),
-	(18843978532359, 3, 1798571944887, 1);
+	(131254335043894, 0, 1798579853889, 5),
+	(131254335043894, 1, 1798579853889, 7),
+	(131254335043894, 2, 1798579853889, 1),
+	(131254335043894, 3, 1798579853889, 1);
 INSERT INTO holdfast.holdfast_queue_topic VALUES
-	('orders', 0, 0),
+	('tickets', 0, 0),
 	('replies', 0, 0),
-	('tickets', 0, 0);
+	('orders', 0, 0);
 INSERT INTO holdfast.holdfast_replica_change VALUES
-	(301, 1, 464202069217);
+	(301, 1, 629594491488);
 INSERT INTO holdfast.holdfast_replica_member VALUES
 	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_replica_record VALUES
-	('cart', 'ada', '[["berlin",1798571946528001]]', '[["berlin",1798571946528001,{"at":"01a2c33df220-0000-berlin","value":"soup"}]]', 0, 20686664205384, 10359806719201, 1798571946532, 0);
+	('cart', 'ada', '[["berlin",1798579854574001]]', '[["berlin",1798579854574001,{"at":"01a2c3b69cee-0000-berlin","value":"soup"}]]', 0, 20686664205384, 120476361919072, 1798579854576, 0);
 INSERT INTO holdfast.holdfast_saga VALUES
-	(8706410249689, 1798571944719, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798658344719, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(13298017866884, 1798571944723, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, 'a51e27f4-8804-41f7-9583-0d58bcc8489f', 'index', NULL, NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798658344726, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(196622861807966, 1798571944667, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798658345255, 1798571945265, 1798571945063, 1, 'host:32023:3:342f7603-d18f', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(261650978449266, 1798571944682, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798571945263, 1798571945063, 1, 'host:32023:3:342f7603-d18f', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(259898376933716, 1798571944686, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798571945378, 1798571945063, 1, 'host:32023:3:342f7603-d18f', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(128933825091259, 1798571944689, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798571945392, 1798571945062, 1, 'host:32023:3:342f7603-d18f', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(80423866989161, 1798571944693, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798571945392, 1798571945063, 1, 'host:32023:3:342f7603-d18f', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(221089866465603, 1798571944695, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798631008474, 1798571945460, 1798571945063, 1, 'host:32023:3:342f7603-d18f', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(170111333758316, 1798571944676, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798571945448, 1798571945063, 1, 'host:32023:3:342f7603-d18f', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(277217071285405, 1798571944652, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798571945063, 1, 'host:32023:3:342f7603-d18f', NULL, 1798571945487, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(56146212485124, 1798571944714, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798571945063, 1, 'host:32023:3:342f7603-d18f', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
-	(220349541035662, 1798571944698, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798649795489, 1798571945510, 1798571945063, 1, 'host:32023:3:342f7603-d18f', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
-	(96702178144464, 1798571945394, NULL, 170111333758316, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798658345500, 1798571945510, 1798571945479, 1, 'host:32023:3:342f7603-d18f', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(210791535264894, 1798571946504, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798571946504, NULL, 1798571946504, 1, 'host:32023:9:342f7603-d18f', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(248535019226789, 1798571946538, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798571946538, NULL, 1798571946538, 1, 'host:32023:9:342f7603-d18f', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
+	(249275264241939, 1798579853823, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798666253823, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(23596331798601, 1798579853825, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, '90f46ae4-c70f-4630-8151-8ce6db8c1c94', 'index', NULL, NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798666253827, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(268442825287488, 1798579853808, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798666254007, 1798579854016, 1798579853939, 1, 'host:12806:3:52b68ced-e8ef', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(81462149701323, 1798579853811, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798579854017, 1798579853939, 1, 'host:12806:3:52b68ced-e8ef', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(124921321766329, 1798579853810, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798579854044, 1798579853939, 1, 'host:12806:3:52b68ced-e8ef', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(1883651984094, 1798579853814, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798579854047, 1798579853939, 1, 'host:12806:3:52b68ced-e8ef', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(91664444107409, 1798579853815, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798579854047, 1798579853939, 1, 'host:12806:3:52b68ced-e8ef', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(42389198107650, 1798579853816, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798646507096, 1798579854044, 1798579853939, 1, 'host:12806:3:52b68ced-e8ef', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(134049634700823, 1798579853813, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798579854044, 1798579853939, 1, 'host:12806:3:52b68ced-e8ef', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(23591359758609, 1798579854028, NULL, 124921321766329, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798666254083, 1798579854091, 1798579854079, 1, 'host:12806:3:52b68ced-e8ef', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(143013492581051, 1798579853805, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798579853939, 1, 'host:12806:3:52b68ced-e8ef', NULL, 1798579854107, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(97904521972642, 1798579853820, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798579853939, 1, 'host:12806:3:52b68ced-e8ef', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
+	(155329225697635, 1798579853819, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798643958432, 1798579854125, 1798579853939, 1, 'host:12806:3:52b68ced-e8ef', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
+	(64748285116702, 1798579854553, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798579854553, NULL, 1798579854553, 1, 'host:12806:9:52b68ced-e8ef', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(133898283567876, 1798579854579, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798579854579, NULL, 1798579854579, 1, 'host:12806:9:52b68ced-e8ef', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
 INSERT INTO holdfast.holdfast_saga_call VALUES
-	(261650978449266, 1798571945094, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798571945188, NULL),
-	(170111333758316, 1798571945094, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798571945187, NULL),
-	(196622861807966, 1798571945094, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798571945184, NULL),
-	(277217071285405, 1798571945094, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798571945191, NULL),
-	(261650978449266, 1798571945200, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798571945238, NULL),
-	(196622861807966, 1798571945212, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798571945254, NULL),
-	(196622861807966, 1798571945255, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798658345255, 1798571945255, NULL),
-	(259898376933716, 1798571945094, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798571945338, NULL),
-	(128933825091259, 1798571945094, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798571945348, NULL),
-	(80423866989161, 1798571945094, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798571945361, NULL),
-	(221089866465603, 1798571945094, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798571945367, NULL),
-	(259898376933716, 1798571945351, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798571945374, NULL),
-	(170111333758316, 1798571945226, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798571945268, NULL),
-	(277217071285405, 1798571945235, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798571945268, NULL),
-	(128933825091259, 1798571945356, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798571945383, NULL),
-	(80423866989161, 1798571945376, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798571945383, NULL),
-	(170111333758316, 1798571945274, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(220349541035662, 1798571945418, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798571945453, NULL),
-	(128933825091259, 1798571945386, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(80423866989161, 1798571945386, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(221089866465603, 1798571945382, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798571945438}', '[{"phase":"do","beganAtMs":1798571945432,"retryAtMs":1798631008474,"endedAtMs":1798571945434,"worker":"host:32023:3:342f7603-d18f","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798631008474, NULL, NULL),
-	(56146212485124, 1798571945445, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798571945475, NULL),
-	(56146212485124, 1798571945476, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798571945476, NULL),
-	(96702178144464, 1798571945500, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798658345500, 1798571945500, NULL),
-	(220349541035662, 1798571945455, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798571945455, NULL),
-	(220349541035662, 1798571945095, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798571945499}', '[{"phase":"compensate","beganAtMs":1798571945497,"retryAtMs":1798649795489,"endedAtMs":1798571945498,"worker":"host:32023:3:342f7603-d18f","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798649795489, 1798571945404, NULL),
-	(210791535264894, 1798571946505, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798571946512, NULL),
-	(210791535264894, 1798571946515, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(56146212485124, 1798571945095, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798571945494}', '[{"phase":"compensate","beganAtMs":1798571945492,"endedAtMs":1798571945493,"worker":"host:32023:3:342f7603-d18f","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798571945408, NULL),
-	(277217071285405, 1798571945274, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, NULL, 1798571945468, NULL);
+	(268442825287488, 1798579853949, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798579853960, NULL),
+	(143013492581051, 1798579853949, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798579853958, NULL),
+	(124921321766329, 1798579853949, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798579853964, NULL),
+	(81462149701323, 1798579853949, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798579853965, NULL),
+	(134049634700823, 1798579853949, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798579853987, NULL),
+	(1883651984094, 1798579853949, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798579853988, NULL),
+	(91664444107409, 1798579853949, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798579853993, NULL),
+	(42389198107650, 1798579853949, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798579853994, NULL),
+	(143013492581051, 1798579853976, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798579854005, NULL),
+	(268442825287488, 1798579853977, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798579854006, NULL),
+	(124921321766329, 1798579853979, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798579854006, NULL),
+	(81462149701323, 1798579853982, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798579854006, NULL),
+	(268442825287488, 1798579854007, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798666254007, 1798579854007, NULL),
+	(42389198107650, 1798579854003, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798579854039}', '[{"phase":"do","beganAtMs":1798579854036,"retryAtMs":1798646507096,"endedAtMs":1798579854037,"worker":"host:12806:3:52b68ced-e8ef","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798646507096, NULL, NULL),
+	(134049634700823, 1798579854000, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798579854040, NULL),
+	(1883651984094, 1798579854002, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798579854040, NULL),
+	(91664444107409, 1798579854002, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798579854040, NULL),
+	(124921321766329, 1798579854008, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(1883651984094, 1798579854042, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(91664444107409, 1798579854042, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(155329225697635, 1798579854051, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798579854084, NULL),
+	(97904521972642, 1798579854057, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798579854084, NULL),
+	(23591359758609, 1798579854083, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798666254083, 1798579854083, NULL),
+	(155329225697635, 1798579854085, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798579854085, NULL),
+	(97904521972642, 1798579854085, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798579854085, NULL),
+	(143013492581051, 1798579854008, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, NULL, 1798579854101, NULL),
+	(155329225697635, 1798579853949, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798579854114}', '[{"phase":"compensate","beganAtMs":1798579854096,"retryAtMs":1798643958432,"endedAtMs":1798579854113,"worker":"host:12806:3:52b68ced-e8ef","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798643958432, 1798579854046, NULL),
+	(97904521972642, 1798579853949, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798579854115}', '[{"phase":"compensate","beganAtMs":1798579854096,"endedAtMs":1798579854114,"worker":"host:12806:3:52b68ced-e8ef","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798579854051, NULL),
+	(64748285116702, 1798579854554, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798579854560, NULL),
+	(64748285116702, 1798579854562, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_saga_runner VALUES
 	('checkout', '', NULL, '{"concurrencyPerWorker":10}'),
 	('child', '', NULL, '{"concurrencyPerWorker":10}'),
 	('index', '', NULL, '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
 	('report', '', 'schedule', '{"concurrencyPerWorker":10}'),
-	('checkout', 'host:32023:9:342f7603-d18f', NULL, '{"concurrencyPerWorker":10}'),
-	('child', 'host:32023:9:342f7603-d18f', NULL, '{"concurrencyPerWorker":10}'),
-	('index', 'host:32023:9:342f7603-d18f', NULL, '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
-	('report', 'host:32023:9:342f7603-d18f', 'schedule', '{"concurrencyPerWorker":10}');
+	('checkout', 'host:12806:9:52b68ced-e8ef', NULL, '{"concurrencyPerWorker":10}'),
+	('child', 'host:12806:9:52b68ced-e8ef', NULL, '{"concurrencyPerWorker":10}'),
+	('index', 'host:12806:9:52b68ced-e8ef', NULL, '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
+	('report', 'host:12806:9:52b68ced-e8ef', 'schedule', '{"concurrencyPerWorker":10}');
 INSERT INTO holdfast.holdfast_saga_schedule VALUES
-	('report', 1798571944981, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:32023:9:342f7603-d18f","isFunction":true}]', NULL, NULL, 1798599600000, NULL, 1, NULL, NULL, NULL);
+	('report', 1798579853928, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:12806:9:52b68ced-e8ef","isFunction":true}]', NULL, NULL, 1798599600000, NULL, 1, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_saga_signal VALUES
-	(1798571946541269, 'signalled', 259898376933716, 'checkout', 'approved', '96897da9-eec2-4dec-b891-c75d0f7a8b00', 'null', 1798571946541, NULL),
-	(1798571946546027, 'cancelled', 80423866989161, 'checkout', '/cancel', '421becf9-bffc-47bd-8864-cb147add6fa3', NULL, 1798571946546, NULL);
+	(1798579854580574, 'signalled', 134049634700823, 'checkout', 'approved', '8bcde9d5-35ec-41e3-abae-6cb41e4d9092', 'null', 1798579854581, NULL),
+	(1798579854582650, 'cancelled', 91664444107409, 'checkout', '/cancel', 'c2c37b09-952e-4d84-a4bc-a3895fc5c148', NULL, 1798579854583, NULL);
 INSERT INTO holdfast.holdfast_schema VALUES
 	(1, 1, 1);
 INSERT INTO holdfast.holdfast_two_phase VALUES
-	('8ba641a4bf86aa01e0a40ef5', 'ecb5007cfd4e5d50', 'commit', '{"bank":"7724807671611555122/5"}', '51d98a78-1c3b-4d15-89c8-2bad3fc60206', 1798571946055, 1798571946068, 1798571946119, NULL, 949, 315360000000),
-	('8ce644afb836bd431754e9c4', 'ecb5007cfd4e5d50', 'commit', '{"bank":"7724807671611555122/5"}', '51d98a78-1c3b-4d15-89c8-2bad3fc60206', 1798571946163, 1798571946168, NULL, NULL, 953, 315360000000);
+	('877241d3b9e334a23e9e418b', '3523f4e3e37c0fbc', 'commit', '{"bank":"7724841646537970208/5"}', '09bdbca7-609f-4fdd-a968-ee819d924ec2', 1798579854374, 1798579854378, 1798579854394, NULL, 948, 315360000000),
+	('52dd448aa0e6ad43a04b1371', '3523f4e3e37c0fbc', 'commit', '{"bank":"7724841646537970208/5"}', '09bdbca7-609f-4fdd-a968-ee819d924ec2', 1798579854409, 1798579854411, NULL, NULL, 952, 315360000000);
 INSERT INTO holdfast.holdfast_two_phase_log VALUES
-	('default', 'ecb5007cfd4e5d50', '{"shop":"7724807671611555122/5 3327934 7724807671611555122/5 3327934","bank":"7724807671611555122/5 3327934 7724807671611555122/5 3327934"}', 0);
+	('default', '3523f4e3e37c0fbc', '{"shop":"7724841646537970208/5 53268662 7724841646537970208/5 53268662","bank":"7724841646537970208/5 53268662 7724841646537970208/5 53268662"}', 0);
 INSERT INTO holdfast.holdfast_two_phase_receipt VALUES
-	('ecb5007cfd4e5d50', 'bank', 1798571946055, '8ba641a4bf86aa01e0a40ef5');
+	('3523f4e3e37c0fbc', 'bank', 1798579854374, '877241d3b9e334a23e9e418b');
 INSERT INTO public.effect VALUES
 	('request', ''),
 	('completed reserve', ''),
@@ -1108,16 +1112,16 @@ INSERT INTO public.effect VALUES
 	('retrying reserve', ''),
 	('compensating reserve', ''),
 	('stuck reserve', ''),
-	('billing handled', ''),
 	('completed ship', ''),
-	('asking cook', '["replies","asking~19pbdqhinv","cook"]'),
-	('cancelled cook', '["replies","cancelled~sia7px7qh","cook"]'),
+	('asking cook', '["replies","asking~o1c5r8wu","cook"]'),
+	('cancelled cook', '["replies","cancelled~whq2bbd75","cook"]'),
+	('billing handled', ''),
 	('transfer finished credit', ''),
 	('transfer finished debit', ''),
 	('transfer decided credit', ''),
 	('crashed reserve', ''),
-	('given', '{"key":"fb53eac6-9050-8fbf-b2e1-77351e932736","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTcxOTQ2NTI4MDAxXV0","id":"7825488622542424286","token":"1798571946195000"}');
-SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798571943344357, true);
+	('given', '{"key":"98af087c-8c4b-8917-96f0-1283312139eb","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTc5ODU0NTc0MDAxXV0","id":"7825488622542424286","token":"1798579854422000"}');
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798579853285085, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_later_id_seq', 1, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_sequence_seq', 8, true);
 ALTER TABLE ONLY holdfast.holdfast_audit
@@ -1282,13 +1286,13 @@ CREATE INDEX holdfast_two_phase_finished ON holdfast.holdfast_two_phase USING bt
 CREATE INDEX holdfast_two_phase_open ON holdfast.holdfast_two_phase USING btree (log, begun_at_ms, id) WHERE (finished_at_ms IS NULL);
 CREATE TRIGGER holdfast_count AFTER INSERT OR DELETE OR UPDATE ON holdfast.holdfast_replica_record FOR EACH ROW EXECUTE FUNCTION holdfast.holdfast_replica_count();
 CREATE TRIGGER holdfast_count_all AFTER TRUNCATE ON holdfast.holdfast_replica_record FOR EACH STATEMENT EXECUTE FUNCTION holdfast.holdfast_replica_count();
-UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7724807671611555122/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
+UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7724841646537970208/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
 COMMIT;
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer decided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(ecb5007cfd4e5d50,bank,1798571946163,8ce644afb836bd431754e9c4)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:ecb5007cfd4e5d50:8ce644afb836bd431754e9c4:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(3523f4e3e37c0fbc,bank,1798579854409,52dd448aa0e6ad43a04b1371)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:3523f4e3e37c0fbc:52dd448aa0e6ad43a04b1371:bank';
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer undecided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(ecb5007cfd4e5d50,bank,1798571946169,e9ce4ee2bdb39c6c8276fa86)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:ecb5007cfd4e5d50:e9ce4ee2bdb39c6c8276fa86:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(3523f4e3e37c0fbc,bank,1798579854412,35334b9bb5e64d1006214fcc)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:3523f4e3e37c0fbc:35334b9bb5e64d1006214fcc:bank';

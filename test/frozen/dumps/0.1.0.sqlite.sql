@@ -12,53 +12,53 @@ CREATE TABLE IF NOT EXISTS "holdfast_lease" (
   heartbeat text,
   primary key (scope, name)
 ) without rowid;
-INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798571947730,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798571947730,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798571947472,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798571947730,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798571947472,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/checkout','drain',1,1798571947730,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/child','drain',1,1798571947730,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/index','drain',1,1798571947730,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/report','drain',1,1798571947730,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798571947730,600000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:32023:24:342f7603-d18f',2,1798571957797,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:32023:24:342f7603-d18f',2,1798571957797,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:32023:24:342f7603-d18f',2,1798571957797,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:32023:24:342f7603-d18f',2,1798571957797,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:32023:24:342f7603-d18f',2,1798571957797,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:32023:24:342f7603-d18f',2,1798571957797,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:32023:24:342f7603-d18f',2,1798571957797,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:32023:24:342f7603-d18f',2,1798571957797,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:32023:24:342f7603-d18f','host:32023:24:342f7603-d18f',1,1798571957789,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:32023:25:342f7603-d18f',2,1798571957802,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:32023:25:342f7603-d18f',2,1798571957802,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:32023:25:342f7603-d18f',2,1798571957802,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:32023:25:342f7603-d18f',2,1798571957802,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:32023:25:342f7603-d18f',2,1798571957802,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:32023:25:342f7603-d18f',2,1798571957802,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:32023:25:342f7603-d18f',2,1798571957802,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:32023:25:342f7603-d18f',2,1798571957802,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:32023:25:342f7603-d18f','host:32023:25:342f7603-d18f',1,1798571957791,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:32023:15:342f7603-d18f',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:32023:15:342f7603-d18f',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:32023:15:342f7603-d18f',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:32023:15:342f7603-d18f',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:32023:15:342f7603-d18f',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:32023:15:342f7603-d18f',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:32023:15:342f7603-d18f',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:32023:15:342f7603-d18f',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:32023:26:342f7603-d18f',2,1798571957803,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:32023:26:342f7603-d18f',2,1798571957803,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:32023:26:342f7603-d18f',2,1798571957803,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:32023:26:342f7603-d18f',2,1798571957803,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:32023:26:342f7603-d18f',2,1798571957803,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:32023:26:342f7603-d18f',2,1798571957803,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:32023:26:342f7603-d18f',2,1798571957803,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:32023:26:342f7603-d18f',2,1798571957803,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:32023:26:342f7603-d18f','host:32023:26:342f7603-d18f',1,1798571957796,10000,NULL);
-INSERT INTO holdfast_lease VALUES('outbox/default/members','host:32023:23:342f7603-d18f','host:32023:23:342f7603-d18f',1,1798571957787,10000,NULL);
-INSERT INTO holdfast_lease VALUES('saga-runners/members','host:32023:22:342f7603-d18f','host:32023:22:342f7603-d18f',1,1798571957788,10000,'5ad1da63-2eb3-43ef-8823-0554a884b5e5');
+INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798579855099,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798579855099,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798579854962,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798579855099,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798579854962,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/checkout','drain',1,1798579855099,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/child','drain',1,1798579855099,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/index','drain',1,1798579855099,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/report','drain',1,1798579855099,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798579855099,600000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:12806:24:52b68ced-e8ef',2,1798579865135,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:12806:24:52b68ced-e8ef',2,1798579865135,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:12806:24:52b68ced-e8ef',2,1798579865135,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:12806:24:52b68ced-e8ef',2,1798579865135,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:12806:24:52b68ced-e8ef',2,1798579865135,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:12806:24:52b68ced-e8ef',2,1798579865135,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:12806:24:52b68ced-e8ef',2,1798579865135,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:12806:24:52b68ced-e8ef',2,1798579865135,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:12806:24:52b68ced-e8ef','host:12806:24:52b68ced-e8ef',1,1798579865128,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:12806:25:52b68ced-e8ef',2,1798579865136,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:12806:25:52b68ced-e8ef',2,1798579865136,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:12806:25:52b68ced-e8ef',2,1798579865136,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:12806:25:52b68ced-e8ef',2,1798579865136,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:12806:25:52b68ced-e8ef',2,1798579865136,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:12806:25:52b68ced-e8ef',2,1798579865136,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:12806:25:52b68ced-e8ef',2,1798579865136,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:12806:25:52b68ced-e8ef',2,1798579865136,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:12806:25:52b68ced-e8ef','host:12806:25:52b68ced-e8ef',1,1798579865130,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:12806:15:52b68ced-e8ef',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:12806:15:52b68ced-e8ef',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:12806:15:52b68ced-e8ef',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:12806:15:52b68ced-e8ef',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:12806:15:52b68ced-e8ef',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:12806:15:52b68ced-e8ef',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:12806:15:52b68ced-e8ef',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:12806:15:52b68ced-e8ef',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:12806:26:52b68ced-e8ef',2,1798579865137,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:12806:26:52b68ced-e8ef',2,1798579865137,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:12806:26:52b68ced-e8ef',2,1798579865137,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:12806:26:52b68ced-e8ef',2,1798579865137,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:12806:26:52b68ced-e8ef',2,1798579865137,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:12806:26:52b68ced-e8ef',2,1798579865137,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:12806:26:52b68ced-e8ef',2,1798579865137,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:12806:26:52b68ced-e8ef',2,1798579865137,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:12806:26:52b68ced-e8ef','host:12806:26:52b68ced-e8ef',1,1798579865133,10000,NULL);
+INSERT INTO holdfast_lease VALUES('outbox/default/members','host:12806:23:52b68ced-e8ef','host:12806:23:52b68ced-e8ef',1,1798579865128,10000,NULL);
+INSERT INTO holdfast_lease VALUES('saga-runners/members','host:12806:22:52b68ced-e8ef','host:12806:22:52b68ced-e8ef',1,1798579865128,10000,'aa38e4a0-e5d2-49f2-8f69-88731655c0a8');
 CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   id text not null,
   beat integer not null,
@@ -66,9 +66,9 @@ CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   ttl_ms integer not null,
   primary key (id, beat)
 );
-INSERT INTO holdfast_heartbeat VALUES('a59c3868-ba4a-45ab-be6a-9672ca16995d',1,1798571957428,10000);
-INSERT INTO holdfast_heartbeat VALUES('13b83592-4afe-424e-9853-4f8d8a070701',4,1798571957532,10000);
-INSERT INTO holdfast_heartbeat VALUES('5ad1da63-2eb3-43ef-8823-0554a884b5e5',4,1798571957788,10000);
+INSERT INTO holdfast_heartbeat VALUES('7f242832-fab6-4c1d-88cd-98ae7f42cef6',1,1798579864947,10000);
+INSERT INTO holdfast_heartbeat VALUES('e35c11aa-299e-4738-a57f-6be793fd6fde',4,1798579864997,10000);
+INSERT INTO holdfast_heartbeat VALUES('aa38e4a0-e5d2-49f2-8f69-88731655c0a8',4,1798579865128,10000);
 CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   scope text not null,
   id text not null,
@@ -79,21 +79,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   retention_ms integer not null default 604800000,
   primary key (scope, id, phase)
 ) without rowid;
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798571947665,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798571947660,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~3i0covahp/cook:do','tickets',1,NULL,1798571947700,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~2p0lk81l0m/cook:do','tickets',1,NULL,1798571947702,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798571947483,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~3i0covahp','',0,NULL,1798571947701,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~3i0covahp','cook/do',0,NULL,1798571947701,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~2p0lk81l0m','',0,NULL,1798571947704,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~2p0lk81l0m','cook/do',0,NULL,1798571947704,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798579855054,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798579855052,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~dleebs9qz/cook:do','tickets',1,NULL,1798579855075,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~1ikqn83s9o/cook:do','tickets',1,NULL,1798579855078,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798579854969,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~dleebs9qz','',0,NULL,1798579855077,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~dleebs9qz','cook/do',0,NULL,1798579855077,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1ikqn83s9o','',0,NULL,1798579855078,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1ikqn83s9o','cook/do',0,NULL,1798579855078,315360000000);
 CREATE TABLE IF NOT EXISTS "holdfast_fence" (
   resource text primary key,
   token integer not null,
   holder text not null
 ) without rowid;
-INSERT INTO holdfast_fence VALUES('import',1798571947762000,'host:32023:21:342f7603-d18f/1');
+INSERT INTO holdfast_fence VALUES('import',1798579855113000,'host:12806:21:52b68ced-e8ef/1');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   sequence integer primary key autoincrement,
   name text not null,
@@ -107,8 +107,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798571947854,NULL,'b0c370e7-7281-4b6b-b428-52a4ee2c0630','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2c33df744-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798571947844001]],"alive":[["berlin",1798571947844001,{"at":"01a2c33df744-0000-berlin","value":"soup"}]]}}',NULL);
-INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798571947854,NULL,'0655ba82-27b5-4d4c-b6f5-66d9c0a044d9','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798579855175,NULL,'8f2a1da2-c852-4c5a-b840-458f79b64f82','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2c3b69f44-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798579855171001]],"alive":[["berlin",1798579855171001,{"at":"01a2c3b69f44-0000-berlin","value":"soup"}]]}}',NULL);
+INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798579855175,NULL,'ae2369cb-2c65-493f-aa03-b91fa343c2f4','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   id integer primary key autoincrement,
   name text not null,
@@ -121,7 +121,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798658347487,1798571947487,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798666254973,1798579854973,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_parked" (
   name text not null,
   partition_no integer not null,
@@ -163,7 +163,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_dead_letter" (
   cause text not null default '',
   error text
 );
-INSERT INTO holdfast_dead_letter VALUES('5ca5dc37-f5a2-4541-93b4-df54d1cc9457','inbox/billing',7,1,0,NULL,0,1798571947665,1798571947486,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+INSERT INTO holdfast_dead_letter VALUES('613cce6a-1322-470c-8a45-2e502dd70ac8','inbox/billing',7,1,0,NULL,0,1798579855056,1798579854970,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_attempt" (
   scope text not null,
   id text not null,
@@ -178,30 +178,30 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_session" (
   owner text not null,
   primary key (scope, partition_no)
 );
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:32023:24:342f7603-d18f');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:32023:24:342f7603-d18f');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:32023:24:342f7603-d18f');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:32023:24:342f7603-d18f');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:32023:24:342f7603-d18f');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:32023:24:342f7603-d18f');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:32023:24:342f7603-d18f');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:32023:24:342f7603-d18f');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:32023:25:342f7603-d18f');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:32023:25:342f7603-d18f');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:32023:25:342f7603-d18f');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:32023:25:342f7603-d18f');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:32023:25:342f7603-d18f');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:32023:25:342f7603-d18f');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:32023:25:342f7603-d18f');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:32023:25:342f7603-d18f');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:32023:26:342f7603-d18f');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:32023:26:342f7603-d18f');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:32023:26:342f7603-d18f');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:32023:26:342f7603-d18f');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:32023:26:342f7603-d18f');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:32023:26:342f7603-d18f');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:32023:26:342f7603-d18f');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:32023:26:342f7603-d18f');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:12806:24:52b68ced-e8ef');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:12806:24:52b68ced-e8ef');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:12806:24:52b68ced-e8ef');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:12806:24:52b68ced-e8ef');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:12806:24:52b68ced-e8ef');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:12806:24:52b68ced-e8ef');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:12806:24:52b68ced-e8ef');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:12806:24:52b68ced-e8ef');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:12806:25:52b68ced-e8ef');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:12806:25:52b68ced-e8ef');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:12806:25:52b68ced-e8ef');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:12806:25:52b68ced-e8ef');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:12806:25:52b68ced-e8ef');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:12806:25:52b68ced-e8ef');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:12806:25:52b68ced-e8ef');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:12806:25:52b68ced-e8ef');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:12806:26:52b68ced-e8ef');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:12806:26:52b68ced-e8ef');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:12806:26:52b68ced-e8ef');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:12806:26:52b68ced-e8ef');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:12806:26:52b68ced-e8ef');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:12806:26:52b68ced-e8ef');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:12806:26:52b68ced-e8ef');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:12806:26:52b68ced-e8ef');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   scope text not null,
   topic text not null,
@@ -220,8 +220,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   request text,
   primary key (message_id, scope, topic)
 );
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798571947575001,2,1798571947571,1798644973555,'1798571947486','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798571947575002,1,1798571947571,1798571947663,'1798571947486','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798579855016001,2,1798579855013,1798663290529,'1798579854971','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798579855016002,1,1798579855013,1798579855053,'1798579854971','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_head" (
   id integer primary key,
   next_offset integer not null default 0,
@@ -243,10 +243,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_group" (
   partitions integer not null,
   unique (topic, group_name)
 );
-INSERT INTO holdfast_queue_group VALUES(56947567513893,'replies','sagas',8);
-INSERT INTO holdfast_queue_group VALUES(73110579147075,'orders','billing',8);
-INSERT INTO holdfast_queue_group VALUES(82921619116302,'orders','mail',8);
-INSERT INTO holdfast_queue_group VALUES(90092118282678,'tickets','kitchen',8);
+INSERT INTO holdfast_queue_group VALUES(2841295891411,'orders','billing',8);
+INSERT INTO holdfast_queue_group VALUES(5087976185600,'tickets','kitchen',8);
+INSERT INTO holdfast_queue_group VALUES(23042464833387,'replies','sagas',8);
+INSERT INTO holdfast_queue_group VALUES(65809846928631,'orders','mail',8);
 CREATE TABLE IF NOT EXISTS "holdfast_consumer" (
   topic text not null,
   name text not null,
@@ -273,12 +273,12 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_message" (
   headers text,
   primary key (topic, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_message VALUES(0,1798571947485,1798571947571,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(1,1798571947486,1798571947571,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(2,1798571947486,1798571947571,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(3,1798571947486,1798571947571,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(4,1798571947686,1798571947698,11,0,'tickets','asking~3i0covahp/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~3i0covahp","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
-INSERT INTO holdfast_queue_message VALUES(5,1798571947686,1798571947698,15,0,'tickets','cancelled~2p0lk81l0m/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~2p0lk81l0m","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(0,1798579854970,1798579855013,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(1,1798579854970,1798579855013,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(2,1798579854971,1798579855013,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(3,1798579854971,1798579855013,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(4,1798579855067,1798579855074,11,0,'tickets','asking~dleebs9qz/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~dleebs9qz","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(5,1798579855067,1798579855074,15,0,'tickets','cancelled~1ikqn83s9o/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1ikqn83s9o","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   group_id integer not null,
   log_offset integer not null,
@@ -286,10 +286,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   partition_no integer not null,
   primary key (group_id, partition_no, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_pending VALUES(82921619116302,2,1798571947571,1);
-INSERT INTO holdfast_queue_pending VALUES(82921619116302,3,1798571947571,1);
-INSERT INTO holdfast_queue_pending VALUES(82921619116302,0,1798571947571,5);
-INSERT INTO holdfast_queue_pending VALUES(82921619116302,1,1798571947571,7);
+INSERT INTO holdfast_queue_pending VALUES(65809846928631,2,1798579855013,1);
+INSERT INTO holdfast_queue_pending VALUES(65809846928631,3,1798579855013,1);
+INSERT INTO holdfast_queue_pending VALUES(65809846928631,0,1798579855013,5);
+INSERT INTO holdfast_queue_pending VALUES(65809846928631,1,1798579855013,7);
 CREATE TABLE IF NOT EXISTS "holdfast_two_phase_log" (
   name text primary key,
   id text not null,
@@ -329,7 +329,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_lock" (
   changed_ms integer not null,
   listed_hour integer not null default 0
 ) without rowid;
-INSERT INTO holdfast_lock VALUES('import',1798571947762000,'[{"holder":"host:32023:21:342f7603-d18f/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798571947762,499604);
+INSERT INTO holdfast_lock VALUES('import',1798579855113000,'[{"holder":"host:12806:21:52b68ced-e8ef/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798579855113,499606);
 CREATE TABLE IF NOT EXISTS "holdfast_id_counter" (
   name text not null,
   instance integer not null,
@@ -395,21 +395,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga" (
     when begun = 0 and due_at_ms > started_at_ms then 'scheduled'
     else 'queued' end) stored
 );
-INSERT INTO holdfast_saga VALUES(21916707553477,1798571947490,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout',NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798571947544,1,'host:32023:16:342f7603-d18f',NULL,1798571947692,'completed',NULL,NULL,'{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL);
-INSERT INTO holdfast_saga VALUES(171663482000532,1798571947491,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798658347674,1798571947695,1798571947544,1,'host:32023:16:342f7603-d18f',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(183252291020333,1798571947491,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout',NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798571947712,1798571947544,1,'host:32023:16:342f7603-d18f',NULL,NULL,'forward','child','[{"for":"child","name":"parent/child"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(184360587079509,1798571947492,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798571947695,1798571947544,1,'host:32023:16:342f7603-d18f',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(9942851735925,1798571947493,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798571947695,1798571947544,1,'host:32023:16:342f7603-d18f',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(9874652040925,1798571947493,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout',NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798571947695,1798571947544,1,'host:32023:16:342f7603-d18f',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(273694596286630,1798571947493,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798571947695,1798571947544,1,'host:32023:16:342f7603-d18f',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(9755218805323,1798571947494,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798621310710,1798571947695,1798571947544,1,'host:32023:16:342f7603-d18f',NULL,NULL,'forward','retry','[{"for":"retry","name":"charge"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(167890178513269,1798571947494,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798653868808,1798571947712,1798571947544,1,'host:32023:16:342f7603-d18f',NULL,NULL,'compensating','retry','[{"for":"retry","name":"reserve"}]',NULL,'{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}',NULL);
-INSERT INTO holdfast_saga VALUES(17928260204352,1798571947495,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798571947544,1,'host:32023:16:342f7603-d18f',NULL,NULL,'stuck',NULL,NULL,NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}','ad87ef1434');
-INSERT INTO holdfast_saga VALUES(26947042833010,1798571947497,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798658347497,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(134736637450660,1798571947498,NULL,NULL,NULL,2592000000,NULL,0,0,0,'51718726-878c-4ca0-80a3-1b2eafaba02e','index',NULL,NULL,NULL,'page','hBSe1SrjMv-5LVbU','"last"',NULL,'debounce',0,0,0,0,0,0,0,NULL,NULL,NULL,1798658347499,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(41007176189715,1798571947685,NULL,183252291020333,NULL,315360000000,NULL,0,0,0,'parent/child','child',NULL,'parent',NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798658347708,1798571947721,1798571947708,1,'host:32023:16:342f7603-d18f',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(199184197372806,1798571947826,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798571947826,NULL,1798571947826,1,'host:32023:22:342f7603-d18f',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(71129686588136,1798571947852,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout',NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798571947852,NULL,1798571947852,1,'host:32023:22:342f7603-d18f',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(217666833299525,1798579854974,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout',NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798579855004,1,'host:12806:16:52b68ced-e8ef',NULL,1798579855072,'completed',NULL,NULL,'{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(30295774912335,1798579854975,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798666255060,1798579855073,1798579855004,1,'host:12806:16:52b68ced-e8ef',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(164111331109878,1798579854975,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout',NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798579855080,1798579855004,1,'host:12806:16:52b68ced-e8ef',NULL,NULL,'forward','child','[{"for":"child","name":"parent/child"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(19290323056886,1798579854976,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798579855073,1798579855004,1,'host:12806:16:52b68ced-e8ef',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(131748078877347,1798579854976,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798579855073,1798579855004,1,'host:12806:16:52b68ced-e8ef',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(38351417516891,1798579854976,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout',NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798579855073,1798579855004,1,'host:12806:16:52b68ced-e8ef',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(153965218960860,1798579854976,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798579855073,1798579855004,1,'host:12806:16:52b68ced-e8ef',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(232640774257223,1798579854977,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798660504352,1798579855073,1798579855004,1,'host:12806:16:52b68ced-e8ef',NULL,NULL,'forward','retry','[{"for":"retry","name":"charge"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(93420665108426,1798579854977,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798636290766,1798579855080,1798579855004,1,'host:12806:16:52b68ced-e8ef',NULL,NULL,'compensating','retry','[{"for":"retry","name":"reserve"}]',NULL,'{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}',NULL);
+INSERT INTO holdfast_saga VALUES(183773518792113,1798579854978,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798579855004,1,'host:12806:16:52b68ced-e8ef',NULL,NULL,'stuck',NULL,NULL,NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}','ad87ef1434');
+INSERT INTO holdfast_saga VALUES(133518578602064,1798579854978,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798666254978,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(213241428302305,1798579854980,NULL,NULL,NULL,2592000000,NULL,0,0,0,'7a2ed858-3a59-4c7e-9954-273d211c5cad','index',NULL,NULL,NULL,'page','hBSe1SrjMv-5LVbU','"last"',NULL,'debounce',0,0,0,0,0,0,0,NULL,NULL,NULL,1798666254981,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(44861329861917,1798579855067,NULL,164111331109878,NULL,315360000000,NULL,0,0,0,'parent/child','child',NULL,'parent',NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798666255080,1798579855082,1798579855079,1,'host:12806:16:52b68ced-e8ef',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(67833493110140,1798579855151,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798579855151,NULL,1798579855151,1,'host:12806:22:52b68ced-e8ef',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(202331681804913,1798579855172,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout',NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798579855172,NULL,1798579855172,1,'host:12806:22:52b68ced-e8ef',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_call" (
   incarnation integer not null,
   began_at_ms integer not null,
@@ -435,36 +435,36 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_call" (
   finished_at_ms integer,
   primary key (incarnation, position)
 ) without rowid;
-INSERT INTO holdfast_saga_call VALUES(9755218805323,1798571947610,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798571947622,NULL);
-INSERT INTO holdfast_saga_call VALUES(9755218805323,1798571947633,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798571947671}','[{"phase":"do","beganAtMs":1798571947670,"retryAtMs":1798621310710,"endedAtMs":1798571947670,"worker":"host:32023:16:342f7603-d18f","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798621310710,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(9874652040925,1798571947610,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798571947620,NULL);
-INSERT INTO holdfast_saga_call VALUES(9874652040925,1798571947633,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798571947672,NULL);
-INSERT INTO holdfast_saga_call VALUES(9874652040925,1798571947675,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(9942851735925,1798571947610,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798571947619,NULL);
-INSERT INTO holdfast_saga_call VALUES(9942851735925,1798571947633,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798571947672,NULL);
-INSERT INTO holdfast_saga_call VALUES(17928260204352,1798571947675,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798571947675,NULL);
-INSERT INTO holdfast_saga_call VALUES(17928260204352,1798571947610,1,0,0,'0','transaction','reserve',NULL,NULL,1,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798571947691}','[{"phase":"compensate","beganAtMs":1798571947688,"endedAtMs":1798571947691,"worker":"host:32023:16:342f7603-d18f","number":1,"error":{"name":"Error","headline":"the service fails"}}]',NULL,1798571947630,NULL);
-INSERT INTO holdfast_saga_call VALUES(17928260204352,1798571947633,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798571947672,NULL);
-INSERT INTO holdfast_saga_call VALUES(21916707553477,1798571947610,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798571947612,NULL);
-INSERT INTO holdfast_saga_call VALUES(21916707553477,1798571947633,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798571947672,NULL);
-INSERT INTO holdfast_saga_call VALUES(21916707553477,1798571947675,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,NULL,1798571947688,NULL);
-INSERT INTO holdfast_saga_call VALUES(41007176189715,1798571947708,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,NULL,1798658347708,1798571947708,NULL);
-INSERT INTO holdfast_saga_call VALUES(167890178513269,1798571947674,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798571947674,NULL);
-INSERT INTO holdfast_saga_call VALUES(167890178513269,1798571947610,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798571947691}','[{"phase":"compensate","beganAtMs":1798571947688,"retryAtMs":1798653868808,"endedAtMs":1798571947690,"worker":"host:32023:16:342f7603-d18f","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798653868808,1798571947624,NULL);
-INSERT INTO holdfast_saga_call VALUES(167890178513269,1798571947633,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798571947672,NULL);
-INSERT INTO holdfast_saga_call VALUES(171663482000532,1798571947610,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798571947614,NULL);
-INSERT INTO holdfast_saga_call VALUES(171663482000532,1798571947633,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798571947672,NULL);
-INSERT INTO holdfast_saga_call VALUES(171663482000532,1798571947674,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,NULL,1798658347674,1798571947674,NULL);
-INSERT INTO holdfast_saga_call VALUES(183252291020333,1798571947610,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798571947617,NULL);
-INSERT INTO holdfast_saga_call VALUES(183252291020333,1798571947633,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798571947672,NULL);
-INSERT INTO holdfast_saga_call VALUES(183252291020333,1798571947675,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(184360587079509,1798571947610,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798571947618,NULL);
-INSERT INTO holdfast_saga_call VALUES(184360587079509,1798571947633,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798571947672,NULL);
-INSERT INTO holdfast_saga_call VALUES(199184197372806,1798571947827,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798571947831,NULL);
-INSERT INTO holdfast_saga_call VALUES(199184197372806,1798571947832,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(273694596286630,1798571947610,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798571947621,NULL);
-INSERT INTO holdfast_saga_call VALUES(273694596286630,1798571947633,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798571947672,NULL);
-INSERT INTO holdfast_saga_call VALUES(273694596286630,1798571947675,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(19290323056886,1798579855031,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798579855035,NULL);
+INSERT INTO holdfast_saga_call VALUES(19290323056886,1798579855041,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798579855059,NULL);
+INSERT INTO holdfast_saga_call VALUES(30295774912335,1798579855031,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798579855033,NULL);
+INSERT INTO holdfast_saga_call VALUES(30295774912335,1798579855041,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798579855059,NULL);
+INSERT INTO holdfast_saga_call VALUES(30295774912335,1798579855060,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,NULL,1798666255060,1798579855060,NULL);
+INSERT INTO holdfast_saga_call VALUES(38351417516891,1798579855031,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798579855036,NULL);
+INSERT INTO holdfast_saga_call VALUES(38351417516891,1798579855041,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798579855059,NULL);
+INSERT INTO holdfast_saga_call VALUES(38351417516891,1798579855061,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(44861329861917,1798579855080,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,NULL,1798666255080,1798579855080,NULL);
+INSERT INTO holdfast_saga_call VALUES(67833493110140,1798579855151,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798579855159,NULL);
+INSERT INTO holdfast_saga_call VALUES(67833493110140,1798579855160,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(93420665108426,1798579855060,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798579855060,NULL);
+INSERT INTO holdfast_saga_call VALUES(93420665108426,1798579855031,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798579855071}','[{"phase":"compensate","beganAtMs":1798579855070,"retryAtMs":1798636290766,"endedAtMs":1798579855071,"worker":"host:12806:16:52b68ced-e8ef","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798636290766,1798579855039,NULL);
+INSERT INTO holdfast_saga_call VALUES(93420665108426,1798579855041,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798579855059,NULL);
+INSERT INTO holdfast_saga_call VALUES(131748078877347,1798579855031,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798579855036,NULL);
+INSERT INTO holdfast_saga_call VALUES(131748078877347,1798579855041,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798579855059,NULL);
+INSERT INTO holdfast_saga_call VALUES(153965218960860,1798579855031,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798579855037,NULL);
+INSERT INTO holdfast_saga_call VALUES(153965218960860,1798579855041,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798579855059,NULL);
+INSERT INTO holdfast_saga_call VALUES(153965218960860,1798579855061,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(164111331109878,1798579855031,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798579855034,NULL);
+INSERT INTO holdfast_saga_call VALUES(164111331109878,1798579855041,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798579855059,NULL);
+INSERT INTO holdfast_saga_call VALUES(164111331109878,1798579855061,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(183773518792113,1798579855061,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798579855061,NULL);
+INSERT INTO holdfast_saga_call VALUES(183773518792113,1798579855031,1,0,0,'0','transaction','reserve',NULL,NULL,1,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798579855071}','[{"phase":"compensate","beganAtMs":1798579855070,"endedAtMs":1798579855071,"worker":"host:12806:16:52b68ced-e8ef","number":1,"error":{"name":"Error","headline":"the service fails"}}]',NULL,1798579855039,NULL);
+INSERT INTO holdfast_saga_call VALUES(183773518792113,1798579855041,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798579855059,NULL);
+INSERT INTO holdfast_saga_call VALUES(217666833299525,1798579855031,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798579855032,NULL);
+INSERT INTO holdfast_saga_call VALUES(217666833299525,1798579855041,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798579855059,NULL);
+INSERT INTO holdfast_saga_call VALUES(217666833299525,1798579855061,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,NULL,1798579855069,NULL);
+INSERT INTO holdfast_saga_call VALUES(232640774257223,1798579855031,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798579855038,NULL);
+INSERT INTO holdfast_saga_call VALUES(232640774257223,1798579855041,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798579855058}','[{"phase":"do","beganAtMs":1798579855057,"retryAtMs":1798660504352,"endedAtMs":1798579855058,"worker":"host:12806:16:52b68ced-e8ef","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798660504352,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_signal" (
   number integer primary key,
   saga_id text not null,
@@ -477,8 +477,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_signal" (
   refusal text,
   unique (incarnation, name, id)
 );
-INSERT INTO holdfast_saga_signal VALUES(1,'signalled',9942851735925,'checkout','approved','918715e0-9a29-4001-8641-f6adcaa88f27','null',1798571947852,NULL);
-INSERT INTO holdfast_saga_signal VALUES(2,'cancelled',273694596286630,'checkout','/cancel','115f1985-415d-4d68-b4b9-22d44571a68e',NULL,1798571947854,NULL);
+INSERT INTO holdfast_saga_signal VALUES(1,'signalled',131748078877347,'checkout','approved','d255f305-5952-40d1-8f88-e1bae16890c9','null',1798579855174,NULL);
+INSERT INTO holdfast_saga_signal VALUES(2,'cancelled',153965218960860,'checkout','/cancel','2c7d38ad-5344-4768-b8ad-bd48c6fe8f5e',NULL,1798579855174,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_schedule" (
   name text primary key,
   last_tick_ms integer not null,
@@ -495,7 +495,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_schedule" (
   input text,
   context text
 );
-INSERT INTO holdfast_saga_schedule VALUES('report',1798571947537,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:32023:22:342f7603-d18f","isFunction":true}]',NULL,NULL,1798599600000,NULL,1,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_schedule VALUES('report',1798579855002,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:12806:22:52b68ced-e8ef","isFunction":true}]',NULL,NULL,1798599600000,NULL,1,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_runner" (
   name text not null,
   owner text not null,
@@ -504,13 +504,13 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_runner" (
   primary key (name, owner)
 ) without rowid;
 INSERT INTO holdfast_saga_runner VALUES('checkout','',NULL,'{"concurrencyPerWorker":10}');
-INSERT INTO holdfast_saga_runner VALUES('checkout','host:32023:22:342f7603-d18f',NULL,'{"concurrencyPerWorker":10}');
+INSERT INTO holdfast_saga_runner VALUES('checkout','host:12806:22:52b68ced-e8ef',NULL,'{"concurrencyPerWorker":10}');
 INSERT INTO holdfast_saga_runner VALUES('child','',NULL,'{"concurrencyPerWorker":10}');
-INSERT INTO holdfast_saga_runner VALUES('child','host:32023:22:342f7603-d18f',NULL,'{"concurrencyPerWorker":10}');
+INSERT INTO holdfast_saga_runner VALUES('child','host:12806:22:52b68ced-e8ef',NULL,'{"concurrencyPerWorker":10}');
 INSERT INTO holdfast_saga_runner VALUES('index','',NULL,'{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}');
-INSERT INTO holdfast_saga_runner VALUES('index','host:32023:22:342f7603-d18f',NULL,'{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}');
+INSERT INTO holdfast_saga_runner VALUES('index','host:12806:22:52b68ced-e8ef',NULL,'{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}');
 INSERT INTO holdfast_saga_runner VALUES('report','','schedule','{"concurrencyPerWorker":10}');
-INSERT INTO holdfast_saga_runner VALUES('report','host:32023:22:342f7603-d18f','schedule','{"concurrencyPerWorker":10}');
+INSERT INTO holdfast_saga_runner VALUES('report','host:12806:22:52b68ced-e8ef','schedule','{"concurrencyPerWorker":10}');
 CREATE TABLE IF NOT EXISTS "holdfast_saga_rate_window" (
   rate_key text primary key,
   window_at_ms integer not null,
@@ -540,7 +540,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_record" (
   retention_ms integer not null default 0,
   primary key (collection, record_key)
 );
-INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin",1798571947844001]]','[["berlin",1798571947844001,{"at":"01a2c33df744-0000-berlin","value":"soup"}]]',0,20686664205384,171595354473640,1798571947845,0);
+INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin",1798579855171001]]','[["berlin",1798579855171001,{"at":"01a2c3b69f44-0000-berlin","value":"soup"}]]',0,20686664205384,26284632636122,1798579855171,0);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_member" (
   replica text primary key,
   is_self integer not null default 0,
@@ -573,7 +573,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_ack" (
 CREATE TABLE IF NOT EXISTS "holdfast_replica_epoch" (id text primary key, changes integer not null);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_sum" (bucket integer primary key, records integer not null, digests integer not null) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_replica_change" (leaf integer not null, records integer not null, digest integer not null);
-INSERT INTO holdfast_replica_change VALUES(301,1,71540540584);
+INSERT INTO holdfast_replica_change VALUES(301,1,995865197274);
 CREATE TABLE IF NOT EXISTS "holdfast_audit" (
   id text primary key,
   at_ms integer not null,
@@ -595,11 +595,11 @@ CREATE TABLE IF NOT EXISTS "holdfast_history" (
   longest_wait integer not null,
   primary key (scope, at_ms)
 );
-INSERT INTO holdfast_history VALUES(1798571940000,'',4,5,158);
-INSERT INTO holdfast_history VALUES(1798571940000,'inbox/billing/orders',1,2,158);
-INSERT INTO holdfast_history VALUES(1798571940000,'inbox/kitchen/tickets',2,0,0);
-INSERT INTO holdfast_history VALUES(1798571940000,'inbox/mail/orders',0,0,158);
-INSERT INTO holdfast_history VALUES(1798571940000,'saga/checkout',1,3,0);
+INSERT INTO holdfast_history VALUES(1798579800000,'',4,5,85);
+INSERT INTO holdfast_history VALUES(1798579800000,'inbox/billing/orders',1,2,85);
+INSERT INTO holdfast_history VALUES(1798579800000,'inbox/kitchen/tickets',2,0,0);
+INSERT INTO holdfast_history VALUES(1798579800000,'inbox/mail/orders',0,0,85);
+INSERT INTO holdfast_history VALUES(1798579800000,'saga/checkout',1,3,0);
 CREATE TABLE IF NOT EXISTS "holdfast_placement" (subject text primary key, value text not null) without rowid;
 CREATE TABLE effect (what text, detail text);
 INSERT INTO effect VALUES('request','');
@@ -615,10 +615,10 @@ INSERT INTO effect VALUES('compensating reserve','');
 INSERT INTO effect VALUES('stuck reserve','');
 INSERT INTO effect VALUES('billing handled','');
 INSERT INTO effect VALUES('completed ship','');
-INSERT INTO effect VALUES('asking cook','["replies","asking~3i0covahp","cook"]');
-INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~2p0lk81l0m","cook"]');
+INSERT INTO effect VALUES('asking cook','["replies","asking~dleebs9qz","cook"]');
+INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~1ikqn83s9o","cook"]');
 INSERT INTO effect VALUES('crashed reserve','');
-INSERT INTO effect VALUES('given','{"key":"6c71c8b4-bf7b-851d-927b-526c1f8aa8b2","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTcxOTQ3ODQ0MDAxXV0","id":"7825488622542424286","token":"1798571947762000"}');
+INSERT INTO effect VALUES('given','{"key":"916b1e20-f426-8a52-8e6d-ff57ea9d7944","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTc5ODU1MTcxMDAxXV0","id":"7825488622542424286","token":"1798579855113000"}');
 DELETE FROM sqlite_sequence;
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox',8);
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox_later',1);

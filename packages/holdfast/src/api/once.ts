@@ -99,7 +99,7 @@ function noteOwnKey({ store }: Internals, { idempotencyKey, scope }: OnceRequest
   const attempt = runningStep.getStore()
   checkArguments(
     'hf.once',
-    attempt?.stepKey?.() !== idempotencyKey ||
+    attempt?.stepKey !== idempotencyKey ||
       "the step may have used this key, and this call would then be skipped; pass the compensation's own idempotencyKey",
   )
   if (attempt?.key !== idempotencyKey) return undefined

@@ -36,7 +36,7 @@ export async function readSagaDetails(reader: BoundedReader, id: string): Promis
   const content = (kind: ContentOrigin['kind'], text: string | null) =>
     text === null ? null : toContent(reader, text, { kind, name: summary.name })
   const subject = { reader, saga: summary, reason: row.reason }
-  const calls = await readLastCalls(reader, row)
+  const calls = withImpliedCall(await readLastCalls(reader, row), summary, row)
   const failures =
     summary.type === 'saga' ? [] : failuresOf(calls.find(({ position }) => position === JOB_CALL.position))
   const isReceived = await readReceived(
@@ -115,6 +115,27 @@ function actionsOf(
     'sagas.purge': endedAtMs !== null,
   }
   return (Object.keys(applies) as SagaAction[]).filter((action) => applies[action])
+}
+
+/** Adds the call of a job whose first attempt runs or has succeeded, because it has no row. `calls` are newest first. */
+function withImpliedCall(calls: Call[], { type, state, endedAtMs }: SagaSummary, row: DetailsRow): Call[] {
+  const isStored = calls.some(({ position }) => position === JOB_CALL.position)
+  if (type !== 'job' || isStored || (state !== 'running' && state !== 'completed')) return calls
+  const progress =
+    state === 'completed'
+      ? { stage: STAGE.settled, outcome: 'done' as const }
+      : { stage: STAGE.begun, outcome: null }
+  const times = {
+    began_at_ms: row.claimed_at_ms,
+    settled_at_ms: endedAtMs,
+    due_at_ms: null,
+    finished_at_ms: null,
+  }
+  const withoutFailure = { attempts: 0, error: null, failure: null, failed_attempts: null }
+  return [
+    ...calls,
+    { ...JOB_CALL, ...progress, ...times, ...withoutFailure, result: row.output, caller: null },
+  ]
 }
 
 /** Returns the attempt of a job that runs or has succeeded. Only the job's own row tells of it. */

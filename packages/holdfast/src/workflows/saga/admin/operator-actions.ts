@@ -13,7 +13,7 @@ import type { Transaction } from '../../../store/store.ts'
 import type { AttemptPhase } from '../attempts/single-attempt.ts'
 import type { CompensationCause } from '../execution/cancellation.ts'
 import type { StuckReason } from '../execution/saga-run.ts'
-import { insertDecision } from '../journal/call-statements.ts'
+import { insertDecision, recordJobAttempts } from '../journal/call-statements.ts'
 import { type JournalTree, readTrees } from '../journal/journal-tree.ts'
 import { restart } from '../journal/restart.ts'
 import { effectsOf, planRetry, type RetryPlan } from '../journal/retry-plan.ts'
@@ -298,6 +298,7 @@ async function abandon(tx: Transaction, saga: JournalTree): Promise<void> {
     sql`update ${table('saga')} set phase = 'cancelled', reason = ${reason}, cause = null, ended_at_ms = ${dialect.nowMs}, epoch = epoch + 1,
       ${NOT_PARKED} where id = ${saga.id}`,
   )
+  if (saga.isHeld) await recordJobAttempts(tx, [saga])
   await announceAbandonment(tx, saga.id)
   await announceEnd(tx, saga, { state: 'cancelled', output: null, reason })
   for (const { id } of [...saga.children.values()].filter(({ hasEnded }) => !hasEnded)) {

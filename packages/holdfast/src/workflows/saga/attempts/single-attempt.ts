@@ -31,18 +31,34 @@ export function laterContext<Input>(context: AttemptContext, input: Input, resul
 }
 
 /** The async context of a running step. Used to reject saga calls that are nested inside a step. */
-interface RunningStep {
+class RunningStep {
   /** The run of its saga. */
-  readonly run: object
-  readonly key: string
-  /** In a compensation, a confirmation or a cancellation, returns the key of its step. */
-  readonly stepKey: (() => string) | undefined
-  /** How long after its end an operator can still retry the saga. */
-  readonly retryMs: number
+  readonly run: AttemptLimits['run']
   /** The number of ids and random numbers that the step has generated. */
-  drawn: number
+  drawn = 0
   /** The calls of `hf.once` that use this attempt's own key, and have not failed. */
-  onceCalls?: Set<{ readonly store: object; readonly scope: string | undefined }>
+  onceCalls: Set<{ readonly store: object; readonly scope: string | undefined }> | undefined
+  readonly #subject: AttemptSubject
+
+  constructor(run: AttemptLimits['run'], subject: AttemptSubject) {
+    this.run = run
+    this.#subject = subject
+  }
+
+  get key(): string {
+    return this.#subject.idempotencyKey
+  }
+
+  /** In a compensation, a confirmation or a cancellation, the key of its step. */
+  get stepKey(): string | undefined {
+    const { caller, step, phase } = this.#subject
+    return forwardOf(phase) === phase ? undefined : idempotencyKey(caller, step, 'do')
+  }
+
+  /** How long after its end an operator can still retry the saga. */
+  get retryMs(): number {
+    return this.run.retryMs
+  }
 }
 
 export const runningStep = new AsyncLocalStorage<RunningStep>()
@@ -51,7 +67,6 @@ interface AttemptLimits {
   readonly timeoutMs: number
   /** How long to wait for the work after its signal has fired. */
   readonly abandonTimeoutMs: number
-  readonly signal: AbortSignal
   readonly run: {
     /** Provides the async context of the attempt. */
     inContext<T>(run: () => Promise<T>): Promise<T>
@@ -60,60 +75,117 @@ interface AttemptLimits {
   }
 }
 
+/** Describes an attempt. `idempotencyKey` is read only if it is needed, because it costs a hash. */
+export type AttemptSubject = Omit<AttemptContext, 'signal'> & {
+  readonly phase: AttemptPhase
+  readonly sagaName: string
+}
+
 /**
  * Runs one attempt. If it times out or `signal` aborts, the attempt is aborted and has another
  * `abandonTimeoutMs` to finish. A result that arrives within that time is still returned.
  * @throws the error of `work`, or AbortedError
  */
 export async function attemptOnce<T>(
-  context: Omit<AttemptContext, 'signal'> & { readonly phase: AttemptPhase; readonly sagaName: string },
-  { timeoutMs, abandonTimeoutMs, signal, run }: AttemptLimits,
+  subject: AttemptSubject,
+  limits: AttemptLimits & { readonly signal: AbortSignal },
   work: (context: AttemptContext) => T | Promise<T>,
 ): Promise<T> {
+  const { signal } = limits
   signal.throwIfAborted()
-  const { phase, sagaName, ...identity } = context
-  const controller = new AbortController()
-  let abandon: NodeJS.Timeout | undefined
-  let reject!: (error: AbortedError) => void
-  const abandoned = new Promise<never>((_, rejectAbandoned) => {
-    reject = rejectAbandoned
-  })
-  abandoned.catch(() => {})
-  const stop = (reason: unknown): void => {
-    if (controller.signal.aborted) return
-    controller.abort(reason)
-    abandon = setTimeout(() => reject(new AbortedError(reason, true)), abandonTimeoutMs)
-  }
-  const onAbort = (): void => stop(signal.reason)
-  signal.addEventListener('abort', onAbort, { once: true })
-  const timer = setTimeout(
-    () => stop(new HoldfastError('STEP_TIMEOUT', { subject: run.describe(phase, identity.step), timeoutMs })),
-    timeoutMs,
+  const { phase: _phase, sagaName: _sagaName, ...identity } = subject
+  const attempt = new SingleAttempt<T>(subject, limits, async (own) =>
+    work({ ...identity, signal: own.signal }),
   )
+  const onAbort = (): void => attempt.abort(signal.reason)
+  signal.addEventListener('abort', onAbort, { once: true })
   try {
-    await failpoint('saga.step.before')
-    const call = { saga: sagaName, id: identity.saga, step: identity.step, phase, attempt: identity.attempt }
-    const attempt = () => {
-      const isFirst = forwardOf(phase) === phase
-      const stepKey = isFirst ? undefined : () => idempotencyKey(identity.caller, identity.step, 'do')
-      const running = runningStep.run(
-        { run, key: identity.idempotencyKey, stepKey, retryMs: run.retryMs, drawn: 0 },
-        async () => work({ ...identity, signal: controller.signal }),
-      )
-      return Promise.race([running, abandoned])
-    }
-    const value = await run.inContext(() => channels.sagaStep.trace(call, attempt))
-    await failpoint('saga.step.after')
-    return value
-  } catch (error) {
-    const { aborted, reason } = controller.signal
-    if (!aborted || error instanceof AbortedError || isHoldfastError(error, 'TRANSACTION_ENDED')) throw error
-    // Prefer an error with the outcome `not-applied`: it proves that the aborted attempt had no effect.
-    throw error !== reason && isNotApplied(error) ? error : new AbortedError(reason, false)
+    return await attempt.ended
   } finally {
-    clearTimeout(timer)
-    clearTimeout(abandon)
     signal.removeEventListener('abort', onAbort)
+  }
+}
+
+/** An attempt with its time limit. See `attemptOnce`. */
+export class SingleAttempt<T> {
+  readonly ended: Promise<T>
+  readonly #subject: AttemptSubject
+  readonly #limits: AttemptLimits
+  /** Node creates its signal at the first use, and that is slow. */
+  readonly #controller = new AbortController()
+  #state: 'running' | 'aborted' | 'abandoned' | 'ended' = 'running'
+  #timer: NodeJS.Timeout
+  #stopWaiting: (() => void) | undefined
+
+  /** `work` begins in a later microtask. */
+  constructor(
+    subject: AttemptSubject,
+    limits: AttemptLimits,
+    work: (attempt: SingleAttempt<T>) => Promise<T>,
+  ) {
+    const { run, timeoutMs } = limits
+    this.#subject = subject
+    this.#limits = limits
+    this.#timer = setTimeout(
+      () =>
+        this.abort(
+          new HoldfastError('STEP_TIMEOUT', {
+            subject: run.describe(subject.phase, subject.step),
+            timeoutMs,
+          }),
+        ),
+      timeoutMs,
+    )
+    this.ended = this.#run(work)
+  }
+
+  get signal(): AbortSignal {
+    return this.#controller.signal
+  }
+
+  abort(reason: unknown): void {
+    if (this.#state !== 'running') return
+    this.#state = 'aborted'
+    clearTimeout(this.#timer)
+    this.#timer = setTimeout(() => {
+      this.#state = 'abandoned'
+      this.#stopWaiting?.()
+    }, this.#limits.abandonTimeoutMs)
+    this.#controller.abort(reason)
+  }
+
+  async #run(work: (attempt: SingleAttempt<T>) => Promise<T>): Promise<T> {
+    const { sagaName, saga, step, phase, attempt } = this.#subject
+    try {
+      await failpoint('saga.step.before')
+      const call = { saga: sagaName, id: saga, step, phase, attempt }
+      const value = await this.#limits.run.inContext(() =>
+        channels.sagaStep.trace(call, () => this.#begin(work)),
+      )
+      await failpoint('saga.step.after')
+      return value
+    } catch (error) {
+      if (
+        this.#state === 'running' ||
+        error instanceof AbortedError ||
+        isHoldfastError(error, 'TRANSACTION_ENDED')
+      )
+        throw error
+      const { reason } = this.signal
+      // Prefer an error with the outcome `not-applied`: it proves that the aborted attempt had no effect.
+      throw error !== reason && isNotApplied(error) ? error : new AbortedError(reason, false)
+    } finally {
+      this.#state = 'ended'
+      clearTimeout(this.#timer)
+    }
+  }
+
+  #begin(work: (attempt: SingleAttempt<T>) => Promise<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      runningStep.run(new RunningStep(this.#limits.run, this.#subject), work, this).then(resolve, reject)
+      this.#stopWaiting = () => reject(new AbortedError(this.signal.reason, true))
+      if (this.#state === 'abandoned') this.#stopWaiting()
+    })
   }
 }
 

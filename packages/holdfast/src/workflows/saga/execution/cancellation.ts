@@ -31,7 +31,9 @@ export type Subject = Omit<ErrorDetails<'SAGA_CANCELLED'>, 'reason'>
 export class Cancellation {
   readonly #subject: Subject
   readonly #calls: RecordedCalls
+  readonly #onAbort: (reason: unknown) => void
   readonly #controller = new AbortController()
+  #signal: AbortSignal | undefined
   #pivot: 'ahead' | 'begun' | 'passed' = 'ahead'
   #cancelled: CompensationCause | undefined
   /** A request that arrived while the pivot was running. */
@@ -39,10 +41,10 @@ export class Cancellation {
   #isDisabled = false
   #deadlineTimer: NodeJS.Timeout | undefined
 
-  constructor(subject: Subject, calls: RecordedCalls) {
+  constructor(subject: Subject, calls: RecordedCalls, onAbort: (reason: unknown) => void) {
+    this.#onAbort = onAbort
     this.#subject = subject
     this.#calls = calls
-    setMaxListeners(0, this.signal) // each open call listens
     for (const { kind, stage, outcome } of calls) {
       if (kind === 'pivot' && stage === STAGE.begun) this.#pivot = 'begun'
       if (kind === 'confirm' || (kind === 'pivot' && outcome === 'done')) this.#pivot = 'passed'
@@ -51,7 +53,11 @@ export class Cancellation {
 
   /** Aborts when the saga must compensate, becomes stuck, or loses its lease. */
   get signal(): AbortSignal {
-    return this.#controller.signal
+    if (this.#signal === undefined) {
+      this.#signal = this.#controller.signal
+      setMaxListeners(0, this.#signal) // each open call listens
+    }
+    return this.#signal
   }
 
   /** The reason why the saga must compensate. Undefined if the saga can continue. */
@@ -119,6 +125,7 @@ export class Cancellation {
   /** Aborts the run's attempts and waits, without marking the saga as cancelled. */
   abortCalls(reason: unknown): void {
     this.#controller.abort(reason)
+    this.#onAbort(reason)
   }
 
   /** Ignores all further requests and clears the deadline timer. */

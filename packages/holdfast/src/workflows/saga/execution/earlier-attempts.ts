@@ -26,8 +26,9 @@ export class EarlierAttempts {
     const attempt = this.#succeeded()
     if (attempt === undefined) return undefined
     forgetAttempt(attempt)
-    this.#run.attempts.track({ ...attempt, call: this.#call })
-    return attempt.success
+    const { key, epoch, limitAtMs, running, success } = attempt
+    this.#run.attempts.track({ key, epoch, limitAtMs, running, success, call: this.#call })
+    return success
   }
 
   #succeeded(): Attempt | undefined {

@@ -44,10 +44,14 @@ export async function runJobAttempt(
   try {
     result = await work({
       id: run.id,
-      idempotencyKey: attempt.idempotencyKey,
+      get idempotencyKey() {
+        return attempt.idempotencyKey
+      },
       attempt: attempt.attempt,
       startedAt: new Date(run.row.startedAtMs),
-      signal: attempt.signal,
+      get signal() {
+        return attempt.signal
+      },
       transaction: (name, inner, options) => transactions.begin(name, inner, options) as Promise<never>,
     })
   } catch (error) {

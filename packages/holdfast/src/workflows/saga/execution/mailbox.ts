@@ -12,8 +12,7 @@ export class Mailbox {
   /** Records which calls have received each signal. Maps the signal's key to the positions of the calls. */
   readonly #receivers = new Map<string, Set<string>>()
 
-  constructor(signals: readonly Signal[], calls: readonly CallRow[]) {
-    this.put(signals)
+  constructor(calls: readonly CallRow[]) {
     for (const { kind, inputHash, position } of calls)
       if (kind === 'receive' && inputHash !== null) this.receive(inputHash, position)
   }

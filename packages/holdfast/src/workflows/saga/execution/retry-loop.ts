@@ -20,6 +20,7 @@ import {
   AbortedError,
   type AttemptContext,
   type AttemptPhase,
+  type AttemptSubject,
   attemptOnce,
 } from '../attempts/single-attempt.ts'
 import type { AnySaga } from '../definition.ts'
@@ -27,6 +28,7 @@ import { withFailedAttempt } from '../journal/failed-attempts.ts'
 import { type CallRow, PLAIN_KINDS, STAGE } from '../journal/rows.ts'
 import { never } from './active-calls.ts'
 import { EarlierAttempts } from './earlier-attempts.ts'
+import type { FirstAttempt } from './first-attempt.ts'
 import { retryStatement } from './retry-statement.ts'
 import type { SagaRun } from './saga-run.ts'
 import { REPLAYED } from './timeline.ts'
@@ -76,23 +78,13 @@ export async function attemptWithRetries<T>(
   const rules = row.stage === STAGE.begun ? stepRules(run, row) : compensationRules(run, row, phase)
   const earlier = new EarlierAttempts(run, attemptKey(about.idempotencyKey, row), row)
   let unknown = rules.startsUnknown
-  for (;;) {
-    await untilDue(run, row, limits, earlier)
-    if (rules.parkIfYielding()) return never()
-    await earlier.ended(signal)
-    const late = earlier.takeSuccess()
-    if (late !== undefined) return { kind: 'done', value: late.value as T }
-    if (signal.aborted) return { kind: 'failed', error: signal.reason, unknown }
+  for (let first = run.takeFirstAttempt(); ; first = undefined) {
+    const decided = first ? undefined : await beforeAttempt<T>(run, row, limits, { rules, earlier, unknown })
+    if (decided !== undefined) return decided
     const attempt = row.attempts + 1
-    const beganAtMs = env.nowMs()
-    const ended = await attemptInTurn(
-      run,
-      row,
-      { ...about, epoch: env.guard.epoch, attempt },
-      limits,
-      rules,
-      work,
-    )
+    const beganAtMs = first?.call.beganAtMs ?? env.nowMs()
+    const ended = await (outcomeOfFirst<T>(run, first) ??
+      attemptInTurn(run, row, { ...about, epoch: env.guard.epoch, attempt }, limits, rules, work))
     if (run.over) return never()
     if (ended === undefined) continue
     if ('value' in ended) return { kind: 'done', value: ended.value }
@@ -118,6 +110,22 @@ export async function attemptWithRetries<T>(
       ...rules.failureColumns(row, error, unknown),
     })
   }
+}
+
+/** Waits until an attempt may begin. Returns a result if a late success or an abort has made it unnecessary. */
+async function beforeAttempt<T>(
+  run: SagaRun,
+  row: CallRow,
+  limits: RetryLimits,
+  { rules, earlier, unknown }: { rules: RetryRules; earlier: EarlierAttempts; unknown: boolean },
+): Promise<RetryLoopResult<T> | undefined> {
+  const { signal } = limits
+  await untilDue(run, row, limits, earlier)
+  if (rules.parkIfYielding()) return never()
+  await earlier.ended(signal)
+  const late = earlier.takeSuccess()
+  if (late !== undefined) return { kind: 'done', value: late.value as T }
+  return signal.aborted ? { kind: 'failed', error: signal.reason, unknown } : undefined
 }
 
 /** Waits for the delay before an attempt, unless an earlier one succeeds meanwhile, and then for a slot. */
@@ -167,15 +175,32 @@ function noteLastAttempt(run: SagaRun, row: CallRow, times: AttemptTimes, error:
     })
 }
 
+type AttemptOutcome<T> = { value: T } | { error: unknown; unknown: boolean; counts: boolean }
+
+/** Returns undefined if the job has made no attempt before its retry loop. */
+function outcomeOfFirst<T>(
+  run: SagaRun,
+  first: FirstAttempt | undefined,
+): Promise<AttemptOutcome<T>> | undefined {
+  return first?.ended.then(
+    (value) => ({ value: value as T }),
+    (thrown) => {
+      const { error, unknown, isRunning } = failureOf(run, first.call, checkEpoch(thrown, first))
+      if (isRunning && !run.over) run.abandon(first)
+      return { error, unknown, counts: !isUnavailable(error) }
+    },
+  )
+}
+
 /** Makes one attempt. Returns undefined if the run or the call was stopped while it waited for a connection. */
 async function attemptInTurn<T>(
   run: SagaRun,
   call: CallRow,
-  context: Parameters<typeof attemptOnce>[0],
+  context: AttemptSubject,
   { stores, timeoutMs, signal }: RetryLimits,
   rules: RetryRules,
   work: Work<T>,
-): Promise<{ value: T } | { error: unknown; unknown: boolean; counts: boolean } | undefined> {
+): Promise<AttemptOutcome<T> | undefined> {
   const { transactions, abandonTimeoutMs, store } = run.env
   const turns = stores === undefined ? [] : transactions.turnsOf(run.row.name, stores)
   const evidence: Evidence = { hasBegun: false }

@@ -2,7 +2,7 @@ import { sql } from '../../../store/sql/sql.ts'
 import type { TransactionBase } from '../../../store/store.ts'
 import { readCalls } from './call-statements.ts'
 import { currentState } from './current-state.ts'
-import { type CallRow, childOf, type SagaRow } from './rows.ts'
+import { begunJobRow, type CallRow, childOf, type SagaRow, STAGE } from './rows.ts'
 import type { SagaState } from './states.ts'
 
 /** The journal of a saga, with those of its descendants. */
@@ -29,7 +29,10 @@ type Reader = Pick<TransactionBase, 'store' | 'query'>
 interface TreeRow
   extends Record<'id' | 'name', string>,
     Record<'kind' | 'parent_id' | 'reason' | 'cause' | 'dedup_key' | 'waits_for', string | null>,
-    Record<'incarnation' | 'retry_id' | 'ended_at_ms' | 'held_epoch' | 'is_erased', unknown> {
+    Record<
+      'incarnation' | 'retry_id' | 'ended_at_ms' | 'held_epoch' | 'claimed_at_ms' | 'is_erased',
+      unknown
+    > {
   readonly state: SagaState
 }
 
@@ -37,8 +40,8 @@ interface TreeRow
 export async function readTrees(tx: Reader, ids: readonly string[]): Promise<JournalTree[]> {
   if (ids.length === 0) return []
   const rows = await tx.query<TreeRow>(
-    sql`select id, incarnation, name, kind, retry_id, ${currentState(tx.store)} as state, waits_for, parent_id, reason, cause, ended_at_ms, held_epoch, 
-        is_erased, dedup_key from ${tx.store.table('saga')} as s where ${tx.store.dialect.isOneOf(sql`id`, 'text', ids)} order by id`,
+    sql`select id, incarnation, name, kind, retry_id, ${currentState(tx.store)} as state, waits_for, parent_id, reason, cause, ended_at_ms, held_epoch,
+        claimed_at_ms, is_erased, dedup_key from ${tx.store.table('saga')} as s where ${tx.store.dialect.isOneOf(sql`id`, 'text', ids)} order by id`,
   )
   const journals = await readCalls(
     tx,
@@ -47,7 +50,8 @@ export async function readTrees(tx: Reader, ids: readonly string[]): Promise<Jou
   const trees: JournalTree[] = []
   for (const row of rows) {
     const saga = { id: row.id, incarnation: Number(row.incarnation) }
-    const calls = journals.get(saga.incarnation) ?? []
+    const stored = journals.get(saga.incarnation) ?? []
+    const calls = stored.length === 0 && row.kind === 'job' ? impliedCalls(row) : stored
     trees.push({
       ...saga,
       name: row.name,
@@ -67,6 +71,15 @@ export async function readTrees(tx: Reader, ids: readonly string[]): Promise<Jou
     })
   }
   return trees
+}
+
+/** Returns the call of a job whose first attempt runs or has succeeded. Only the job's own row tells of it. */
+function impliedCalls({ state, held_epoch, claimed_at_ms, ended_at_ms }: TreeRow): CallRow[] {
+  const begun = begunJobRow(Number(claimed_at_ms))
+  if (state !== 'completed') return held_epoch === null ? [] : [begun]
+  return [
+    { ...begun, stage: STAGE.settled, outcome: 'done', deliveryOrder: 1, settledAtMs: Number(ended_at_ms) },
+  ]
 }
 
 /** Sends no statement unless the saga has children. */

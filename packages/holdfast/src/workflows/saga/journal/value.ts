@@ -35,3 +35,17 @@ export function hashValue(text: string | null): string | null {
   const ordered = text.includes('{') ? canonical(JSON.parse(text)) : text
   return crypto.createHash('sha1').update(ordered).digest('base64url').slice(0, 16)
 }
+
+/** The step has taken effect, but the journal cannot hold its result. */
+export class UnstorableResult extends Error {
+  readonly final = true
+  readonly outcome = 'unknown'
+}
+
+export function encodeStepResult(step: string, value: unknown): string | null {
+  try {
+    return encodeSagaResult(`result of step "${step}"`, value)
+  } catch (cause) {
+    throw new UnstorableResult((cause as Error).message, { cause })
+  }
+}

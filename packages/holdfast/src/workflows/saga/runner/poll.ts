@@ -25,6 +25,7 @@ interface Poll extends Wanted {
 
 export interface DueKind {
   readonly name: string
+  /** The loader replaces the highest count that a poll can return by Infinity. */
   readonly count: number
   /** The due time of the first saga. A claim need not look before it; the next poll finds a saga that arrives there. */
   readonly sinceMs: number

@@ -86,6 +86,29 @@ export function schedule(
   return { picked, blockedByKey: new Set(blocked.map(([name]) => name)) }
 }
 
+/**
+ * Divides the free slots among kinds, in the turns that `schedule` gives to sagas of one priority. `wanted` has the most sagas
+ * that each kind can take.
+ */
+export function divideSlots(
+  wanted: ReadonlyMap<string, number>,
+  capacity: Pick<Capacity, 'shares' | 'maxCount'>,
+): Map<string, number> {
+  const shares = capacity.shares.copy()
+  const counts = new Map([...wanted.keys()].map((name) => [name, 0]))
+  for (let total = 0; total < capacity.maxCount; total++) {
+    let next: string | undefined
+    for (const [name, count] of counts) {
+      if (count >= (wanted.get(name) as number) || shares.roomFor(name) === 0) continue
+      if (next === undefined || shares.compare(name, next) < 0) next = name
+    }
+    if (next === undefined) break
+    counts.set(next, (counts.get(next) as number) + 1)
+    shares.change(next, 1)
+  }
+  return counts
+}
+
 /** Returns the saga's priority, or a higher number if it is cancelled. See the column `urgency`. */
 function rankOf({ urgency }: Candidate): number {
   return Math.floor(urgency / 2)

@@ -32,6 +32,10 @@ export class SlotShares {
     return Math.max(0, this.#slots - this.#active - this.claimed)
   }
 
+  activeOf(name: string): number {
+    return this.#of(name).active
+  }
+
   /** Returns the number of further sagas of this kind that may become active. */
   roomFor(name: string): number {
     const { active } = this.#of(name)

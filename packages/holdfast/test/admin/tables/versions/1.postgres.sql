@@ -817,7 +817,11 @@ begin
   if current_setting('transaction_isolation') <> 'read committed' then
     return null;
   end if;
-  perform pg_advisory_xact_lock(lock_id);
+  begin
+    perform pg_advisory_xact_lock(lock_id);
+  exception when lock_not_available then
+    return null;
+  end;
   return array(
     select coalesce(saga_key, '') from "holdfast_saga" where state = 'running' and name = saga_name
     union all select coalesce(saga_key, '') from "holdfast_saga" where held_epoch is not null and phase <> 'forward' and name = saga_name

@@ -1,0 +1,105 @@
+/** In a backlog, one statement ends some jobs and claims the next. A trigger counts the writes from outside. */
+import { createHash } from 'node:crypto'
+import { describe, expect, it } from 'vitest'
+import { until } from '#support/wait'
+import { deferred } from '../../../src/core/time/deferred.ts'
+import { sql } from '../../../src/index.ts'
+import { freshShop } from '../messages/shop.ts'
+
+const inputs = (length: number) => Array.from({ length }, (_, input) => ({ input }))
+
+const RECORD_WRITES = `create table written (xid bigint, phase text);
+  create function record_write() returns trigger language plpgsql
+    as 'begin insert into public.written values (txid_current(), new.phase); return null; end';
+  create trigger record_write after update on holdfast.holdfast_saga for each row execute function record_write()`
+
+describe('a backlog of jobs', () => {
+  it.each([
+    ['one kind', 1, {}, undefined],
+    ['a limit', 1, { concurrency: 10 }, undefined],
+    ['a limit below the slots', 1, { concurrency: 4 }, undefined],
+    ['a limit per key', 1, { key: (n: number) => `customer-${n % 50}`, concurrencyPerKey: 1 }, undefined],
+    ['three kinds', 3, {}, undefined],
+    ['three kinds that share ten slots', 3, {}, 10],
+  ])(
+    'with %s writes each job twice, and shares commits between ends and claims',
+    async (_, kinds, options, concurrency) => {
+      const { hf } = await freshShop('postgres')
+      for (const statement of RECORD_WRITES.split(/;\n/)) await hf.transaction((tx) => tx.execute(statement))
+      const jobs = inputs(kinds).map(({ input }) => hf.job(`mail-${input}`, (n: number) => n, options))
+      const handles = []
+      for (const job of jobs) handles.push(...(await job.startMany(hf, inputs(300 / kinds))))
+      await hf.worker(jobs, { sagas: { ...(concurrency && { concurrency }) } }).start()
+      await Promise.all(handles.map((handle) => handle.result()))
+
+      const [counts] = await hf.transaction((tx) =>
+        tx.query(`select sum(n)::int as writes, count(*) filter (where phases = 2)::int as shared
+        from (select count(*) as n, count(distinct phase) as phases from written group by xid) as commits`),
+      )
+      expect(counts?.writes).toBe(600)
+      // After a poll, the ends have already left. A slow machine polls more often.
+      expect(counts?.shared).toBeGreaterThan(0)
+    },
+  )
+
+  it('keeps the priorities between kinds that share their slots', async () => {
+    const { hf } = await freshShop('postgres')
+    const begun: string[] = []
+    const [mail, report] = ['mail', 'report'].map((name) =>
+      hf.job(name, (_: number) => void begun.push(name)),
+    )
+    const handles = [
+      ...((await report?.startMany(hf, inputs(60))) ?? []),
+      ...((await mail?.startMany(
+        hf,
+        inputs(60).map((item) => ({ ...item, priority: 5 })),
+      )) ?? []),
+    ]
+    await hf
+      .worker(
+        [mail, report].flatMap((job) => job ?? []),
+        { sagas: { concurrency: 4 } },
+      )
+      .start()
+    await Promise.all(handles.map((handle) => handle.result()))
+    expect(begun).toEqual([...Array(60).fill('mail'), ...Array(60).fill('report')])
+  })
+
+  it('keeps epochs that a JSON number would round', async () => {
+    const { hf } = await freshShop('postgres')
+    let attempts = 0
+    const job = hf.job('mail', (_: number) => void attempts++)
+    const handles = await job.startMany(hf, inputs(100))
+    await hf.transaction((tx) => tx.execute(sql`update holdfast.holdfast_saga set epoch = ${2n ** 53n}`))
+    await hf.worker([job]).start()
+    await Promise.all(handles.map((handle) => handle.result()))
+    const epochs = await hf.transaction((tx) =>
+      tx.query('select distinct epoch::text from holdfast.holdfast_saga'),
+    )
+    expect({ attempts, epochs }).toEqual({ attempts: 100, epochs: [{ epoch: String(2n ** 53n + 1n) }] })
+  })
+
+  it('ends its jobs while another process holds the lock of their limit', async () => {
+    const { hf } = await freshShop('postgres')
+    const mayEnd = deferred<void>()
+    let begun = 0
+    const job = hf.job('mail', (_: number) => (++begun <= 10 ? mayEnd.promise : undefined), {
+      concurrency: 10,
+    })
+    const handles = await job.startMany(hf, inputs(50))
+    await hf.worker([job]).start()
+    await until(() => begun === 10)
+    const lockId = createHash('sha256').update('holdfast saga\nmail').digest().readBigInt64BE()
+    await hf.transaction(async (tx) => {
+      await tx.query(sql`select 1 from pg_advisory_xact_lock(${lockId})`)
+      mayEnd.resolve()
+      await until(
+        async () =>
+          (await tx.query("select 1 from holdfast.holdfast_saga where phase = 'completed'")).length === 10,
+      )
+      expect(begun).toBe(10)
+    })
+    await Promise.all(handles.map((handle) => handle.result()))
+    expect(begun).toBe(50)
+  })
+})

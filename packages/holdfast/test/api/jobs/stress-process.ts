@@ -1,0 +1,12 @@
+/** A worker of stress.fault.test.ts. SIGTERM stops it in order. */
+import { holdfast, silentLog } from 'holdfast'
+import { LONG_TTL_MS } from '#support/leases'
+import { defineJobs } from './stress-jobs.ts'
+
+const [url, ledger, owner, slots] = process.argv.slice(2) as [string, string, string, string?]
+const hf = holdfast(url, { log: silentLog })
+const sagas = { ttlMs: LONG_TTL_MS, ...(slots && { concurrency: Number(slots) }) }
+const worker = hf.worker(Object.values(defineJobs(hf, ledger)), { owner, sagas })
+process.once('SIGTERM', () => void worker.stop().then(() => process.exit()))
+await worker.start()
+console.log(JSON.stringify({ isStarted: true }))
