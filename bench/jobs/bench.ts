@@ -2,127 +2,211 @@ import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
+import type pg from 'pg'
 import type { Bench, BenchOptions } from '../lib/bench.ts'
-import { atLeast, atMost, pairedRatio, type Sample, toRows } from '../lib/report.ts'
+import { atLeast, atMost, type BenchTarget, pairedRatio, type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
-import { type Queue, type Setup, SYSTEMS } from './systems.ts'
-import type { Finished } from './worker.ts'
+import { cpuOfServer } from '../lib/server-cpu.ts'
+import { walBytes } from '../lib/wal-bytes.ts'
+import { startRedis } from '../locks/servers.ts'
+import type { Input, Queue, Setup } from './queue.ts'
+import { SYSTEMS, type System } from './systems.ts'
+import type { Finished, Report } from './worker.ts'
 
-interface Case {
+interface Case extends Partial<Pick<Setup, 'kinds' | 'writes'>> {
   readonly metric: string
-  /** Undefined for a backlog, which one worker runs. */
-  readonly workers: number | undefined
-  readonly addedMs: number
+  readonly systems: readonly System[]
+  /** Set for a fleet. Otherwise one worker runs all jobs. */
+  readonly workers?: number
+  readonly addedMs?: number
+  /** If true, clients start the jobs one by one while the worker runs. Otherwise all jobs wait when it starts. */
+  readonly isLive?: boolean
 }
 
-const CASES: readonly Case[] = [0, 2].flatMap((addedMs) =>
-  [undefined, 4, 8, 24].map((workers) => ({
-    metric: `${workers ? `fleet of ${workers}` : 'backlog'}, ${addedMs} ms added`,
-    workers,
-    addedMs,
-  })),
-)
-const BACKLOG = 10_000
+const PEER = 'graphile-worker'
+const ON_POSTGRES = [
+  'holdfast',
+  'by hand',
+  PEER,
+  'graphile-worker (local queue)',
+  'pg-boss',
+  'bullmq (postgres)',
+] as const
+const ALL = [...ON_POSTGRES, 'bullmq (redis)'] as const
+const LIMITED = ['holdfast (limit)', 'holdfast (limit per key)', 'graphile-worker (limit per key)'] as const
+const BACKLOG = 'backlog, 0 ms added'
+
+const CASES: readonly Case[] = [
+  { metric: BACKLOG, systems: [...ALL, ...LIMITED] },
+  { metric: 'backlog, 2 ms added', systems: ON_POSTGRES, addedMs: 2 },
+  { metric: 'three kinds', systems: ALL, kinds: 3 },
+  { metric: 'single starts', systems: ALL, isLive: true },
+  { metric: 'one write each', systems: ALL, writes: true },
+  ...[0, 2].flatMap((addedMs) =>
+    [4, 8, 24].map((workers) => ({
+      metric: `fleet of ${workers}, ${addedMs} ms added`,
+      systems: ['holdfast', PEER, 'pg-boss'] as const,
+      workers,
+      addedMs,
+    })),
+  ),
+]
+
+const JOBS = 10_000
+const SLOTS = 10
+/** The share of the jobs that a worker runs before the measurement begins, while Node compiles its code. */
+const WARM_UP = 0.3
 const FLEET_JOB_MS = 2_000
 const DEADLINE_MS = 120_000
-const PEER = 'graphile-worker'
 
 /**
- * Compares jobs with Graphile Worker and pg-boss, in real worker processes.
+ * Compares jobs with Graphile Worker, pg-boss, BullMQ and hand-written SQL, in real worker processes.
+ * - One worker with ten slots runs a backlog of empty jobs, jobs of three kinds, jobs that ten clients start one by one,
+ *   and jobs that write one row.
  * - A fleet: N workers with one slot each get N jobs of 2 s.
- * - A backlog: one worker with 20 slots runs empty jobs, without and with limits.
  *
- * Both run again behind a proxy that adds 2 ms to each round trip of the workers.
+ * Some cases run again behind a proxy that adds 2 ms to each round trip of the workers.
  */
 export const bench: Bench = {
   async run(options) {
     const samples: Sample[] = []
-    const cases = CASES.filter(({ metric }) => metric.includes(options.only ?? ''))
-    for (const one of cases) {
+    const redis = await startRedis()
+    if (redis === undefined) throw new Error('the benchmark of jobs needs redis-server')
+    try {
       // A fleet takes long to start, so it serves all rounds.
-      for (let round = 0; round < (one.workers ? 1 : options.rounds); round++)
-        for (const system of systemsOf(one)) samples.push(...(await measure(options, one, system)))
+      for (const one of CASES.filter(({ metric }) => metric.includes(options.only ?? '')))
+        for (let round = 0; round < (one.workers ? 1 : options.rounds); round++)
+          for (const system of one.systems) samples.push(...(await measure(options, one, system, redis.url)))
+    } finally {
+      redis.stop()
     }
-    const targets = cases.flatMap((one) =>
-      systemsOf(one)
-        .filter((system) => system.startsWith('holdfast'))
-        .map((system) => {
-          const name = `${one.metric}: ${system} against ${PEER}`
-          const ratio = pairedRatio(samples, one.metric, system, PEER)
-          return one.workers ? atMost(name, ratio, 1.2) : atLeast(name, ratio, 1)
-        }),
-    )
-    return { bench: 'jobs', rows: toRows(samples), targets }
+    return { bench: 'jobs', rows: toRows(samples), targets: targetsOf(samples) }
   },
 }
 
-function systemsOf({ workers }: Case): string[] {
-  return Object.keys(SYSTEMS).filter((system) => workers === undefined || !system.includes('limit'))
+function targetsOf(samples: readonly Sample[]): BenchTarget[] {
+  const against = (metric: string, system: System, other: System) =>
+    [`${metric}: ${system} against ${other}`, pairedRatio(samples, metric, system, other)] as const
+  return [
+    atLeast(...against(BACKLOG, 'holdfast', PEER), 1.4),
+    atLeast(...against('backlog, 2 ms added', 'holdfast', PEER), 1.4),
+    atMost(...against('backlog: cpu', 'holdfast', PEER), 0.5),
+    atLeast(...against(BACKLOG, 'holdfast (limit)', PEER), 1),
+    atLeast(...against(BACKLOG, 'holdfast (limit per key)', PEER), 1),
+    atLeast(...against('three kinds', 'holdfast', PEER), 1),
+    atLeast(...against(BACKLOG, 'holdfast', 'bullmq (postgres)'), 2),
+    ...CASES.filter(({ workers }) => workers).map(({ metric }) =>
+      atMost(...against(metric, 'holdfast', PEER), 1.2),
+    ),
+  ].filter(({ value }) => !Number.isNaN(value))
 }
 
-function measure(
-  options: BenchOptions,
-  { metric, workers, addedMs }: Case,
-  system: string,
-): Promise<Sample[]> {
+type Result = Omit<Sample, 'system'>
+
+function measure(options: BenchOptions, one: Case, system: System, redisUrl: string): Promise<Sample[]> {
+  const { metric, workers, addedMs, kinds = 1, writes = false } = one
   return withDatabase(options.serverUrl, async (url) => {
-    const queue = (await SYSTEMS[system]?.(
-      { system, url, slots: 1, connections: 2 },
-      async () => {},
-    )) as Queue
-    const proxy = addedMs > 0 ? await startProxy(url, addedMs) : undefined
-    const target = { system, url: proxy?.url ?? url }
+    const setup = { system, url, redisUrl, kinds, writes, slots: SLOTS, connections: SLOTS }
+    const pool = openPool(url, 1)
+    await pool.query('create table effect (n integer)')
+    const queue = await SYSTEMS[system]({ ...setup, writes: false }, async () => {})
+    const proxy = addedMs ? await startProxy(url, addedMs) : undefined
+    const ofWorker = { ...setup, url: proxy?.url ?? url }
     try {
       const results = workers
-        ? await measureFleet(queue, target, workers, options.rounds)
-        : [await measureBacklog(queue, target, Math.ceil(BACKLOG * options.scale))]
-      for (const { value, unit } of results)
-        options.progress(`${metric}: ${system}: ${value.toFixed(0)} ${unit}`)
-      return results.map((result) => ({ system, metric, ...result }))
+        ? await measureFleet(queue, ofWorker, metric, workers, options.rounds)
+        : await measureWorker(queue, ofWorker, one, Math.ceil(JOBS * options.scale), pool)
+      for (const result of results)
+        options.progress(`${result.metric}: ${system}: ${result.value.toFixed(0)} ${result.unit}`)
+      return results.map((result) => ({ system, ...result }))
     } finally {
-      await queue.close()
+      await Promise.all([queue.close(), pool.end()])
       proxy?.close()
     }
   })
 }
 
-type Target = Pick<Setup, 'system' | 'url'>
-
-async function measureFleet(queue: Queue, target: Target, size: number, rounds: number) {
-  await using fleet = await startWorkers(size, { ...target, slots: 1, connections: 3, jobMs: FLEET_JOB_MS })
-  const results = []
+async function measureFleet(queue: Queue, setup: Setup, metric: string, size: number, rounds: number) {
+  await using fleet = await startWorkers(size, { ...setup, slots: 1, connections: 3, jobMs: FLEET_JOB_MS })
+  const results: Result[] = []
   for (let round = 0; round < rounds; round++) {
     await sleep(1_000)
     const startMs = Date.now()
-    await queue.add(inputsOf(size))
+    await queue.addMany(inputsOf(size))
     const { times, ...faults } = await fleet.finish(size)
-    results.push({ unit: 'ms', value: Math.max(...times) - startMs, ...faults })
+    results.push({ metric, unit: 'ms', value: Math.max(...times) - startMs, ...faults })
   }
   return results
 }
 
-/** Measures from the end of the first job to the end of the last. */
-async function measureBacklog(queue: Queue, target: Target, count: number) {
-  await queue.add(inputsOf(count))
-  const pool = openPool(target.url, 1)
-  await pool.query('analyze').finally(() => pool.end())
-  await using fleet = await startWorkers(1, { ...target, slots: 20, connections: 10, jobMs: 0 })
-  const { times, ...faults } = await fleet.finish(count)
-  return {
-    unit: 'jobs/s',
-    value: (1_000 * times.length) / (Number(times.at(-1)) - Number(times[0])),
-    ...faults,
+/** For a plain backlog in PostgreSQL, also measures what it costs to run a job. Adding it is not counted. */
+async function measureWorker(
+  queue: Queue,
+  setup: Setup,
+  { metric, isLive }: Case,
+  count: number,
+  pool: pg.Pool,
+) {
+  const inputs = inputsOf(count)
+  if (!isLive) await fill(setup, inputs, pool)
+  const serverCpu = await cpuOfServer(pool)
+  const before = await readCosts(pool)
+  const progress: { done: number; cpuUs: number }[] = []
+  const worker = await startWorkers(1, { ...setup, jobMs: 0 }, (done, cpuUs) =>
+    progress.push({ done, cpuUs: cpuUs + serverCpu() }),
+  )
+  async function startOneByOne(): Promise<void> {
+    for (let input = inputs.pop(); input !== undefined; input = inputs.pop()) await queue.add(input)
   }
+  if (isLive) await Promise.all(Array.from({ length: SLOTS }, startOneByOne))
+  const { times, ...faults } = await worker.finish(count).finally(() => worker[Symbol.asyncDispose]())
+  const measured = times.slice(count * WARM_UP)
+  const perSecond = (1_000 * measured.length) / (Number(measured.at(-1)) - Number(measured[0]))
+  const results: Result[] = [{ metric, unit: 'jobs/s', value: perSecond, ...faults }]
+  if (metric !== BACKLOG || setup.system === 'bullmq (redis)') return results
+  await sleep(300) // a connection reports its pages when it ends
+  const after = await readCosts(pool)
+  const [first, last] = [progress.findLast(({ done }) => done <= count * WARM_UP), progress.at(-1)]
+  const cpuUs = (Number(last?.cpuUs) - Number(first?.cpuUs)) / (Number(last?.done) - Number(first?.done))
+  return [
+    ...results,
+    { metric: 'backlog: cpu', unit: 'µs', value: cpuUs },
+    { metric: 'backlog: pages', unit: 'pages', value: (after.pages - before.pages) / count },
+    { metric: 'backlog: walBytes', unit: 'bytes', value: (after.walBytes - before.walBytes) / count },
+  ]
+}
+
+/** Uses its own connections, because the statistics count the pages of a connection only after it has ended. */
+async function fill(setup: Setup, inputs: readonly Input[], pool: pg.Pool): Promise<void> {
+  const queue = await SYSTEMS[setup.system as System]({ ...setup, writes: false }, async () => {})
+  await queue.addMany(inputs).finally(() => queue.close())
+  await pool.query('vacuum analyze')
+}
+
+async function readCosts(pool: pg.Pool): Promise<{ pages: number; walBytes: number }> {
+  await pool.query('select pg_stat_force_next_flush()')
+  const { rows } = await pool.query(
+    'select (blks_hit + blks_read)::float8 as pages from pg_stat_database where datname = current_database()',
+  )
+  return { pages: rows[0].pages, walBytes: await walBytes(pool) }
 }
 
 const inputsOf = (length: number) => Array.from({ length }, (_, n) => ({ n }))
 
-async function startWorkers(size: number, setup: Setup & { jobMs: number }) {
+async function startWorkers(
+  size: number,
+  setup: Setup & { jobMs: number },
+  onReport?: (done: number, cpuUs: number) => void,
+) {
   const finished: Finished[] = []
   const children: ReturnType<typeof fork>[] = []
   for (let i = 0; i < size; i++) {
     const child = fork(new URL('./worker.ts', import.meta.url), [JSON.stringify(setup)])
-    children.push(child.on('message', (more: Finished[]) => finished.push(...more)))
+    children.push(child)
+    child.on('message', (report: Report) => {
+      finished.push(...report.finished)
+      onReport?.(finished.length, report.cpuUs)
+    })
     await once(child, 'message', { signal: AbortSignal.timeout(DEADLINE_MS) })
   }
   return {

@@ -1,89 +1,151 @@
-/** Holdfast and two job queues behind one interface. Each has its default options, except for its slots. */
+/** Holdfast and other job queues. Each has its default options, except for its slots, unless its name says otherwise. */
 import { openPool } from '../lib/server.ts'
-
-export interface Input {
-  readonly n: number
-}
-
-export interface Setup {
-  readonly system: string
-  readonly url: string
-  readonly slots: number
-  readonly connections: number
-}
-
-export interface Queue {
-  add(inputs: readonly Input[]): Promise<unknown>
-  startWorker(): Promise<unknown>
-  close(): Promise<unknown>
-}
-
-type Open = (setup: Setup, work: (input: Input) => Promise<void>) => Promise<Queue>
+import { byHand } from './by-hand.ts'
+import { type Input, kindOf, namesOf, type Open, type Queue, type Setup, type Work } from './queue.ts'
 
 const keyOf = ({ n }: Input): string => `customer-${n % 200}`
 
-export const SYSTEMS: Readonly<Record<string, Open>> = {
+export const SYSTEMS = {
   holdfast: onHoldfast({}),
-  'holdfast (limit)': onHoldfast({ concurrency: 20 }),
+  'holdfast (limit)': onHoldfast({ concurrency: 10 }),
   'holdfast (limit per key)': onHoldfast({ key: keyOf, concurrencyPerKey: 1 }),
-  'graphile-worker': onGraphile(() => ({})),
-  'graphile-worker (limit per key)': onGraphile((input) => ({ queueName: keyOf(input) })),
+  'by hand': byHand,
+  'graphile-worker': onGraphile({}, () => ({})),
+  'graphile-worker (limit per key)': onGraphile({}, (input) => ({ queueName: keyOf(input) })),
+  'graphile-worker (local queue)': onGraphile(
+    { localQueue: { size: 500 }, completeJobBatchDelay: 0, failJobBatchDelay: 0 },
+    () => ({}),
+  ),
   'pg-boss': onBoss,
-}
+  'bullmq (postgres)': onBull('postgres'),
+  'bullmq (redis)': onBull('redis'),
+} satisfies Record<string, Open>
+
+export type System = keyof typeof SYSTEMS
 
 function onHoldfast(limits: object): Open {
-  return async ({ url, slots, connections }, work) => {
-    const { holdfast } = await import('holdfast')
+  return async ({ url, slots, connections, kinds, writes }, work) => {
+    const { holdfast, sql } = await import('holdfast')
     const hf = holdfast(url, { maxConnections: connections })
     await hf.migrate()
-    const job = hf.job('job', work, limits)
+    const jobs = namesOf(kinds).map((name) =>
+      hf.job(
+        name,
+        async (input: Input, { transaction }) => {
+          if (writes)
+            await transaction('write', (tx) => tx.execute(sql`insert into effect values (${input.n})`))
+          await work(input)
+        },
+        limits,
+      ),
+    )
     return {
-      add: (inputs) =>
-        job.startMany(
-          hf,
-          inputs.map((input) => ({ input })),
-        ),
-      startWorker: () => hf.worker([job], { sagas: { concurrency: slots } }).start(),
+      add: async (input) => jobs[input.n % kinds]?.start(hf, input),
+      async addMany(inputs) {
+        for (const [kind, job] of jobs.entries())
+          await job.startMany(
+            hf,
+            inputs.filter(({ n }) => n % kinds === kind).map((input) => ({ input })),
+          )
+      },
+      startWorker: () => hf.worker(jobs, { sagas: { concurrency: slots } }).start(),
       close: () => hf.close(),
     }
   }
 }
 
-function onGraphile(limitOf: (input: Input) => object): Open {
-  return async ({ url, slots, connections }, work) => {
+/** The other queues have no transaction of their own for a job, so a repeated job repeats its write. */
+function withWrite({ url, connections, writes }: Setup, work: Work): Work {
+  if (!writes) return work
+  const pool = openPool(url, connections)
+  return async (input) => {
+    await pool.query({ name: 'write', text: 'insert into effect values ($1)', values: [input.n] })
+    await work(input)
+  }
+}
+
+function onGraphile(worker: object, limitOf: (input: Input) => object): Open {
+  return async (setup, given) => {
     const { Logger, makeWorkerUtils, run } = await import('graphile-worker')
+    const { url, slots, connections, kinds } = setup
+    const work = withWrite(setup, given)
     const shared = { pgPool: openPool(url, connections), logger: new Logger(() => () => {}) }
     const utils = await makeWorkerUtils(shared)
     await utils.migrate()
+    const taskList = Object.fromEntries(
+      namesOf(kinds).map((name) => [name, (input: unknown) => work(input as Input)]),
+    )
     return {
-      add: (inputs) =>
-        utils.addJobs(inputs.map((payload) => ({ identifier: 'job', payload, ...limitOf(payload) }))),
+      add: (input) => utils.addJob(kindOf(input, kinds), input, limitOf(input)),
+      addMany: (inputs) =>
+        utils.addJobs(
+          inputs.map((payload) => ({ identifier: kindOf(payload, kinds), payload, ...limitOf(payload) })),
+        ),
       startWorker: () =>
-        run({ ...shared, concurrency: slots, taskList: { job: (input) => work(input as Input) } }),
+        run({ ...shared, taskList, preset: { worker: { concurrentJobs: slots, ...worker } } }),
       close: () => shared.pgPool.end(),
     }
   }
 }
 
 /** By default, pg-boss takes one job every two seconds. These options let it work through a backlog. */
-async function onBoss({ url, slots, connections }: Setup, work: Parameters<Open>[1]): Promise<Queue> {
+async function onBoss(setup: Setup, given: Work): Promise<Queue> {
   const { PgBoss } = await import('pg-boss')
+  const { url, slots, connections, kinds } = setup
+  const work = withWrite(setup, given)
   const boss = new PgBoss({ connectionString: url, max: connections }).on('error', console.error)
   await boss.start()
-  await boss.createQueue('job')
-  const options = { batchSize: slots, pollingIntervalSeconds: 0.5, burstWhenBatchFull: true }
+  const names = namesOf(kinds)
+  for (const name of names) await boss.createQueue(name)
   return {
-    add: (inputs) =>
-      boss.insert(
-        'job',
-        inputs.map((data) => ({ data })),
-      ),
-    startWorker: () =>
-      boss.work<Input>(
-        'job',
-        options,
-        async (jobs) => void (await Promise.all(jobs.map(({ data }) => work(data)))),
-      ),
+    add: (input) => boss.send(kindOf(input, kinds), input),
+    async addMany(inputs) {
+      for (const name of names)
+        await boss.insert(
+          name,
+          inputs.filter((input) => kindOf(input, kinds) === name).map((data) => ({ data })),
+        )
+    },
+    async startWorker() {
+      for (const [index, name] of names.entries()) {
+        const batchSize = Math.floor((slots + index) / kinds)
+        const options = { batchSize, pollingIntervalSeconds: 0.5, burstWhenBatchFull: true }
+        await boss.work<Input>(
+          name,
+          options,
+          async (jobs) => void (await Promise.all(jobs.map(({ data }) => work(data)))),
+        )
+      }
+    },
     close: () => boss.stop(),
+  }
+}
+
+function onBull(engine: 'postgres' | 'redis'): Open {
+  return async (setup, given) => {
+    const { createPostgresBackend, Queue, runMigrations, Worker } = await import('bullmq')
+    const { url, redisUrl, slots, connections, kinds } = setup
+    const work = withWrite(setup, given)
+    if (engine === 'postgres') {
+      const pool = openPool(url, 1)
+      const client = await pool.connect()
+      await runMigrations(client).finally(() => client.release())
+      await pool.end()
+    }
+    // The two engines differ in their types, but not in the calls below.
+    const connection = (
+      engine === 'redis' ? { url: redisUrl } : { connectionString: url, max: connections }
+    ) as never
+    const backend = (engine === 'redis' ? undefined : createPostgresBackend) as never
+    // All measurements share one Redis, but each has its own database.
+    const name = new URL(url).pathname.slice(1)
+    const queue = new Queue(name, { connection }, backend)
+    return {
+      add: (input) => queue.add(kindOf(input, kinds), input),
+      addMany: (inputs) => queue.addBulk(inputs.map((data) => ({ name: kindOf(data, kinds), data }))),
+      startWorker: async () =>
+        new Worker(name, ({ data }) => work(data), { connection, concurrency: slots }, backend),
+      close: () => queue.close(),
+    }
   }
 }

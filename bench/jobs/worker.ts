@@ -1,16 +1,29 @@
-/** A worker process. It sends its parent the jobs that it has finished, and an empty list when it has started. */
+/** A worker process. It reports to its parent when it has started, and then whenever it has finished jobs. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type Setup, SYSTEMS } from './systems.ts'
+import type { Setup } from './queue.ts'
+import { SYSTEMS, type System } from './systems.ts'
 
 export type Finished = readonly [n: number, atMs: number]
 
+export interface Report {
+  readonly finished: readonly Finished[]
+  /** The processor time of the process so far. */
+  readonly cpuUs: number
+}
+
 const setup: Setup & { jobMs: number } = JSON.parse(process.argv[2] as string)
 const finished: Finished[] = []
-const queue = await SYSTEMS[setup.system]?.(setup, async ({ n }) => {
+const queue = await SYSTEMS[setup.system as System](setup, async ({ n }) => {
   if (setup.jobMs > 0) await sleep(setup.jobMs)
   finished.push([n, Date.now()])
 })
+
+function report(): void {
+  const { user, system } = process.cpuUsage()
+  process.send?.({ finished: finished.splice(0), cpuUs: user + system } satisfies Report)
+}
+
 process.once('disconnect', () => process.exit())
-await queue?.startWorker()
-process.send?.([])
-setInterval(() => finished.length > 0 && process.send?.(finished.splice(0)), 100)
+await queue.startWorker()
+report()
+setInterval(() => finished.length > 0 && report(), 100)

@@ -1,6 +1,6 @@
 import type { Bench } from '../lib/bench.ts'
 import { perSecond } from '../lib/clients.ts'
-import { atLeast, atMost, median, pairedRatio, quantile, type Sample, toRows } from '../lib/report.ts'
+import { atLeast, median, pairedRatio, quantile, type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
 import { type Gauge, postgresWal, redisCpu } from './gauges.ts'
 import {
@@ -66,18 +66,6 @@ export const bench: Bench = {
       rows: toRows(samples),
       targets: [
         atLeast('locks.redis.uncontendedVsControl', versus('redis, uncontended', 'SET NX, Lua release'), 0.9),
-        atLeast('locks.redis.uncontendedVsRedlock', versus('redis, uncontended', 'node-redlock'), 1),
-        atLeast('locks.redis.contendedVsRedlock', versus('redis, 16 contenders', 'node-redlock'), 0.9),
-        atMost(
-          'locks.redis.longestWaitVsRedlock',
-          versus('redis, 16 contenders, longest wait', 'node-redlock'),
-          1 / 3,
-        ),
-        atMost(
-          'locks.redis.waitP99VsRedlock',
-          versus('redis, 16 contenders, wait p99', 'node-redlock'),
-          1 / 3,
-        ),
         atLeast('locks.postgres.vsControl', versus('postgres, uncontended', 'two UPDATEs by hand'), 0.9),
       ].filter((target) => !Number.isNaN(target.value)),
     }

@@ -50,10 +50,6 @@ export const bench: Bench = {
       atMost('messages.live.roundTripsDrizzle', own('live roundTrips', 'holdfast (Drizzle)'), 5.1),
       atMost('messages.live.roundTripsPrisma', own('live roundTrips', 'holdfast (Prisma)'), 9),
       atMost('messages.drainBatches.cpuVsBestPeer', versus('drain cpu', PEERS, 'holdfast (batches)'), 1),
-      {
-        ...atMost('messages.drain.cpuVsBestPeer', versus('drain cpu', PEERS), Number.POSITIVE_INFINITY),
-        target: 'none',
-      },
       atMost('messages.latencyP50.vsBestPeer', versus('latency p50', PEERS), 1.3),
       atMost('messages.idle.statementsPerSecond', own('idle statements'), 3),
     ]

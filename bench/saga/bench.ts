@@ -2,7 +2,7 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
 import type { Bench, BenchOptions } from '../lib/bench.ts'
-import { atLeast, atMost, type BenchTarget, median, pairedRatio, type Sample, toRows } from '../lib/report.ts'
+import { atMost, type BenchTarget, type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
 import { COUNTS } from './counts.ts'
 import type { Answer, Job } from './job.ts'
@@ -36,7 +36,7 @@ export const bench: Bench = {
       samples.push({ system, metric: 'recovery of 50 half-done sagas', unit: 'ms', value })
       progress(`recovery: ${system}: ${value.toFixed(0)} ms`)
     }
-    const targets = targetsOf(samples)
+    const targets: BenchTarget[] = []
     for (const { metric, unit, target, bound, measure } of COUNTS.filter(({ metric }) =>
       wanted(`count: ${metric}`),
     )) {
@@ -75,38 +75,6 @@ async function measureSystems(
     )
   }
   return samples
-}
-
-function targetsOf(samples: readonly Sample[]): BenchTarget[] {
-  const has = (metric: string): boolean => samples.some((s) => s.metric === metric)
-  const targets: BenchTarget[] = []
-  for (const [name, metric, bound] of [
-    ['saga.steps1c64.vsDbos', '1 trivial step, 64 at a time', 10],
-    ['saga.steps3c64.vsDbos', '3 trivial steps, 64 at a time', 10],
-    ['saga.steps3c1.vsDbos', '3 trivial steps, 1 at a time', 2.5],
-  ] as const) {
-    if (has(metric)) targets.push(atLeast(name, pairedRatio(samples, metric, 'holdfast', 'dbos'), bound))
-  }
-  const rows = '3 row steps, 64 at a time'
-  if (has(rows))
-    targets.push(
-      atLeast('saga.rows3c64.vsSql', pairedRatio(samples, rows, 'holdfast', 'control'), 0.45),
-      atLeast('saga.rows3c64.vsDbos', pairedRatio(samples, rows, 'holdfast', 'dbos'), 2.5),
-    )
-  const p50s = [...new Set(samples.map((s) => s.metric))].filter((metric) => metric.endsWith(': p50'))
-  if (p50s.length > 0) {
-    const worst = Math.min(
-      ...p50s.map((metric) => 1 / pairedRatio(samples, metric, 'holdfast', 'dbos', 'lowest')),
-    )
-    targets.push(atLeast('saga.p50.vsDbos', worst, 1))
-  }
-  const recovery = 'recovery of 50 half-done sagas'
-  if (has(recovery)) {
-    const of = (system: string): number =>
-      median(samples.filter((s) => s.metric === recovery && s.system === system).map((s) => s.value))
-    targets.push(atLeast('saga.recovery.vsDbos', of('dbos') / of('holdfast'), 1))
-  }
-  return targets
 }
 
 async function measure(

@@ -1,0 +1,32 @@
+/** The interface behind which the benchmark puts each job queue. */
+export interface Input {
+  readonly n: number
+}
+
+export interface Setup {
+  readonly system: string
+  readonly url: string
+  readonly redisUrl: string | undefined
+  /** The number of jobs that a worker runs at a time, of all kinds together. */
+  readonly slots: number
+  readonly connections: number
+  readonly kinds: number
+  /** If true, each job inserts a row into the table `effect`. */
+  readonly writes: boolean
+}
+
+export interface Queue {
+  add(input: Input): Promise<unknown>
+  addMany(inputs: readonly Input[]): Promise<unknown>
+  startWorker(): Promise<unknown>
+  close(): Promise<unknown>
+}
+
+export type Work = (input: Input) => Promise<void>
+
+export type Open = (setup: Setup, work: Work) => Promise<Queue>
+
+export const kindOf = ({ n }: Input, kinds: number): string => `job${n % kinds}`
+
+export const namesOf = (kinds: number): string[] =>
+  Array.from({ length: kinds }, (_, n) => kindOf({ n }, kinds))
