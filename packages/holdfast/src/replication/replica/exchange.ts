@@ -89,6 +89,7 @@ const PUSH_BYTES = 28_000
 /** Pages start at this size, and double while they arrive quickly. A slow link thus meets its time limit. */
 const PAGE_BYTES_MIN = 65_536
 const QUICK_PAGE_MS = 2_000
+const FOLDED_LATER_MAX = 1_000
 
 /** @throws REPLICA_PEER_UNAVAILABLE, or an error of the local store */
 export function exchange(settings: ExchangeSettings): Promise<PullReport> {
@@ -132,6 +133,8 @@ class Exchange {
       hasOurs: hasPushed,
       progress: answer.progress,
     })
+    // Reading the total folds the changes of a large exchange, for which the next one would otherwise have to wait.
+    if (this.#merged > FOLDED_LATER_MAX) await readTotal(store)
     return {
       peer,
       differing: differing.length,
