@@ -441,7 +441,7 @@ CREATE TABLE holdfast.holdfast_dead_letter (
     retry_requested integer DEFAULT 0 NOT NULL,
     requested_at_ms bigint,
     is_overtaken integer DEFAULT 0 NOT NULL,
-    failed_at_ms bigint DEFAULT ((EXTRACT(epoch FROM clock_timestamp()) * (1000)::numeric))::bigint NOT NULL,
+    failed_at_ms bigint DEFAULT ((date_part('epoch'::text, clock_timestamp()) * (1000)::double precision))::bigint NOT NULL,
     published_at_ms bigint,
     message_id text NOT NULL,
     topic text NOT NULL,
@@ -538,7 +538,7 @@ CREATE TABLE holdfast.holdfast_outbox (
     partition_no integer NOT NULL,
     has_random_id smallint DEFAULT 0 NOT NULL,
     sequence bigint DEFAULT holdfast.holdfast_outbox_next(false) NOT NULL,
-    published_at_ms bigint DEFAULT ((EXTRACT(epoch FROM clock_timestamp()) * (1000)::numeric))::bigint NOT NULL,
+    published_at_ms bigint DEFAULT ((date_part('epoch'::text, clock_timestamp()) * (1000)::double precision))::bigint NOT NULL,
     ready_at_ms bigint,
     message_id text NOT NULL,
     topic text NOT NULL,
@@ -574,7 +574,7 @@ CREATE TABLE holdfast.holdfast_outbox_later (
     name text NOT NULL,
     partition_no integer NOT NULL,
     due_at_ms bigint NOT NULL,
-    published_at_ms bigint DEFAULT ((EXTRACT(epoch FROM clock_timestamp()) * (1000)::numeric))::bigint NOT NULL,
+    published_at_ms bigint DEFAULT ((date_part('epoch'::text, clock_timestamp()) * (1000)::double precision))::bigint NOT NULL,
     message_id text NOT NULL,
     topic text NOT NULL,
     message_key text,
@@ -890,238 +890,239 @@ INSERT INTO holdfast.holdfast_consumer VALUES
 	('tickets', 'kitchen', 'kitchen', 0, NULL, NULL),
 	('replies', 'sagas', 'sagas', 0, NULL, NULL);
 INSERT INTO holdfast.holdfast_dead_letter VALUES
-	('f8f3f9a2-6e86-409f-983e-ae82ec96dc45', 'inbox/billing', 7, 1, 0, NULL, 0, 1798579854199, 1798579853797, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+	('34529f50-675e-459d-80fa-e8d5d1c3262a', 'inbox/billing', 7, 1, 0, NULL, 0, 1798581059702, 1798581059049, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 INSERT INTO holdfast.holdfast_fence VALUES
-	('import', 1798579854422000, 'host:12806:8:52b68ced-e8ef/1');
+	('import', 1798581060435000, 'host:1213:8:45a7188c-7950/1');
 INSERT INTO holdfast.holdfast_heartbeat VALUES
-	('ec615f6b-7e5f-46e1-aebd-e3ecd484ad17', 1, 1798579863518, 10000),
-	('0a14fc1c-f96a-45f8-a0f9-8c0868c760e3', 3, 1798579863913, 10000),
-	('d7e05a6d-d38a-4edc-97d0-9b4e9dcce3a1', 3, 1798579864457, 10000);
+	('f82038c5-6f29-460c-9d18-8ac211d1b18d', 1, 1798581068594, 10000),
+	('484fc10f-8b5c-41b4-b532-8ce885fe261c', 3, 1798581069261, 10000),
+	('8b58c63a-0f6d-4a08-acc1-cb66dee90684', 4, 1798581070518, 10000);
 INSERT INTO holdfast.holdfast_history VALUES
-	(1798579800000, '', 4, 5, 414),
-	(1798579800000, 'inbox/billing/orders', 1, 2, 414),
-	(1798579800000, 'inbox/kitchen/tickets', 2, 0, 0),
-	(1798579800000, 'inbox/mail/orders', 0, 0, 414),
-	(1798579800000, 'saga/checkout', 1, 3, 0);
+	(1798581000000, '', 0, 0, 0),
+	(1798581060000, '', 4, 5, 956),
+	(1798581060000, 'inbox/billing/orders', 1, 2, 956),
+	(1798581060000, 'inbox/kitchen/tickets', 2, 0, 0),
+	(1798581060000, 'inbox/mail/orders', 0, 0, 956),
+	(1798581060000, 'saga/checkout', 1, 3, 0);
 INSERT INTO holdfast.holdfast_id_counter VALUES
 	('ids', 1, 4096);
 INSERT INTO holdfast.holdfast_idempotency_record VALUES
-	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798579853785, 315360000000),
-	('inbox/kitchen', 'cancelled~whq2bbd75/cook:do', 'tickets', 1, NULL, 1798579854172, 604800000),
-	('inbox/kitchen', 'asking~o1c5r8wu/cook:do', 'tickets', 1, NULL, 1798579854172, 604800000),
-	('participant/messages', 'asking~o1c5r8wu', '', 0, NULL, 1798579854174, 315360000000),
-	('participant/messages', 'asking~o1c5r8wu', 'cook/do', 0, NULL, 1798579854174, 315360000000),
-	('participant/messages', 'cancelled~whq2bbd75', '', 0, NULL, 1798579854175, 315360000000),
-	('participant/messages', 'cancelled~whq2bbd75', 'cook/do', 0, NULL, 1798579854175, 315360000000),
-	('inbox/billing', 'dead', 'orders', 1, NULL, 1798579854198, 315360000000),
-	('inbox/billing', 'handled', 'orders', 1, NULL, 1798579854204, 315360000000);
+	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798581059025, 315360000000),
+	('inbox/billing', 'handled', 'orders', 1, NULL, 1798581059614, 315360000000),
+	('inbox/billing', 'dead', 'orders', 1, NULL, 1798581059680, 315360000000),
+	('inbox/kitchen', 'asking~t1jgtw2ed/cook:do', 'tickets', 1, NULL, 1798581059776, 604800000),
+	('inbox/kitchen', 'cancelled~1fzn1vgz2s/cook:do', 'tickets', 1, NULL, 1798581059777, 604800000),
+	('participant/messages', 'cancelled~1fzn1vgz2s', '', 0, NULL, 1798581059787, 315360000000),
+	('participant/messages', 'cancelled~1fzn1vgz2s', 'cook/do', 0, NULL, 1798581059787, 315360000000),
+	('participant/messages', 'asking~t1jgtw2ed', '', 0, NULL, 1798581059794, 315360000000),
+	('participant/messages', 'asking~t1jgtw2ed', 'cook/do', 0, NULL, 1798581059794, 315360000000);
 INSERT INTO holdfast.holdfast_inbox_parked VALUES
-	('inbox/billing', 'orders', 1, 'key parked', 1798579854092001, 2, 1798579853889, 1798661204439, '1798579853799', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
-	('inbox/billing', 'orders', 1, 'key parked', 1798579854092002, 1, 1798579853889, 1798579854191, '1798579853800', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
+	('inbox/billing', 'orders', 1, 'key parked', 1798581059334001, 2, 1798581059208, 1798647093778, '1798581059060', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
+	('inbox/billing', 'orders', 1, 'key parked', 1798581059334002, 1, 1798581059208, 1798581059720, '1798581059063', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
 INSERT INTO holdfast.holdfast_inbox_session VALUES
-	('inbox/kitchen/tickets', 0, 'host:12806:12:52b68ced-e8ef'),
-	('inbox/kitchen/tickets', 1, 'host:12806:12:52b68ced-e8ef'),
-	('inbox/kitchen/tickets', 3, 'host:12806:12:52b68ced-e8ef'),
-	('inbox/kitchen/tickets', 2, 'host:12806:12:52b68ced-e8ef'),
-	('inbox/kitchen/tickets', 4, 'host:12806:12:52b68ced-e8ef'),
-	('inbox/kitchen/tickets', 5, 'host:12806:12:52b68ced-e8ef'),
-	('inbox/kitchen/tickets', 7, 'host:12806:12:52b68ced-e8ef'),
-	('inbox/kitchen/tickets', 6, 'host:12806:12:52b68ced-e8ef'),
-	('inbox/billing/orders', 0, 'host:12806:11:52b68ced-e8ef'),
-	('inbox/billing/orders', 1, 'host:12806:11:52b68ced-e8ef'),
-	('inbox/billing/orders', 2, 'host:12806:11:52b68ced-e8ef'),
-	('inbox/billing/orders', 3, 'host:12806:11:52b68ced-e8ef'),
-	('inbox/billing/orders', 5, 'host:12806:11:52b68ced-e8ef'),
-	('inbox/billing/orders', 6, 'host:12806:11:52b68ced-e8ef'),
-	('inbox/billing/orders', 4, 'host:12806:11:52b68ced-e8ef'),
-	('inbox/billing/orders', 7, 'host:12806:11:52b68ced-e8ef'),
-	('inbox/sagas/replies', 0, 'host:12806:13:52b68ced-e8ef'),
-	('inbox/sagas/replies', 1, 'host:12806:13:52b68ced-e8ef'),
-	('inbox/sagas/replies', 3, 'host:12806:13:52b68ced-e8ef'),
-	('inbox/sagas/replies', 4, 'host:12806:13:52b68ced-e8ef'),
-	('inbox/sagas/replies', 5, 'host:12806:13:52b68ced-e8ef'),
-	('inbox/sagas/replies', 6, 'host:12806:13:52b68ced-e8ef'),
-	('inbox/sagas/replies', 7, 'host:12806:13:52b68ced-e8ef'),
-	('inbox/sagas/replies', 2, 'host:12806:13:52b68ced-e8ef');
+	('inbox/billing/orders', 0, 'host:1213:11:45a7188c-7950'),
+	('inbox/billing/orders', 2, 'host:1213:11:45a7188c-7950'),
+	('inbox/billing/orders', 3, 'host:1213:11:45a7188c-7950'),
+	('inbox/billing/orders', 1, 'host:1213:11:45a7188c-7950'),
+	('inbox/billing/orders', 6, 'host:1213:11:45a7188c-7950'),
+	('inbox/billing/orders', 7, 'host:1213:11:45a7188c-7950'),
+	('inbox/billing/orders', 5, 'host:1213:11:45a7188c-7950'),
+	('inbox/billing/orders', 4, 'host:1213:11:45a7188c-7950'),
+	('inbox/kitchen/tickets', 5, 'host:1213:12:45a7188c-7950'),
+	('inbox/kitchen/tickets', 2, 'host:1213:12:45a7188c-7950'),
+	('inbox/kitchen/tickets', 3, 'host:1213:12:45a7188c-7950'),
+	('inbox/kitchen/tickets', 1, 'host:1213:12:45a7188c-7950'),
+	('inbox/kitchen/tickets', 6, 'host:1213:12:45a7188c-7950'),
+	('inbox/kitchen/tickets', 4, 'host:1213:12:45a7188c-7950'),
+	('inbox/kitchen/tickets', 0, 'host:1213:12:45a7188c-7950'),
+	('inbox/kitchen/tickets', 7, 'host:1213:12:45a7188c-7950'),
+	('inbox/sagas/replies', 1, 'host:1213:13:45a7188c-7950'),
+	('inbox/sagas/replies', 4, 'host:1213:13:45a7188c-7950'),
+	('inbox/sagas/replies', 3, 'host:1213:13:45a7188c-7950'),
+	('inbox/sagas/replies', 6, 'host:1213:13:45a7188c-7950'),
+	('inbox/sagas/replies', 0, 'host:1213:13:45a7188c-7950'),
+	('inbox/sagas/replies', 7, 'host:1213:13:45a7188c-7950'),
+	('inbox/sagas/replies', 5, 'host:1213:13:45a7188c-7950'),
+	('inbox/sagas/replies', 2, 'host:1213:13:45a7188c-7950');
 INSERT INTO holdfast.holdfast_lease VALUES
-	('drained', 'inbox/mail/orders', 'drain', 1, 1798579853757, 600000, NULL),
-	('drained', 'outbox/default', 'drain', 1, 1798579853757, 600000, NULL),
-	('inbox/mail/orders', '0', 'host:12806:2:52b68ced-e8ef', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '1', 'host:12806:2:52b68ced-e8ef', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '2', 'host:12806:2:52b68ced-e8ef', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '3', 'host:12806:2:52b68ced-e8ef', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '6', 'host:12806:2:52b68ced-e8ef', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '4', 'host:12806:2:52b68ced-e8ef', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '5', 'host:12806:2:52b68ced-e8ef', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '7', 'host:12806:2:52b68ced-e8ef', 1, 0, 10000, NULL),
-	('inbox/kitchen/tickets', '0', 'host:12806:12:52b68ced-e8ef', 2, 1798579864479, 10000, NULL),
-	('inbox/kitchen/tickets', '1', 'host:12806:12:52b68ced-e8ef', 2, 1798579864479, 10000, NULL),
-	('inbox/kitchen/tickets', '2', 'host:12806:12:52b68ced-e8ef', 2, 1798579864479, 10000, NULL),
-	('inbox/kitchen/tickets', '3', 'host:12806:12:52b68ced-e8ef', 2, 1798579864479, 10000, NULL),
-	('inbox/kitchen/tickets', '4', 'host:12806:12:52b68ced-e8ef', 2, 1798579864479, 10000, NULL),
-	('inbox/kitchen/tickets', '5', 'host:12806:12:52b68ced-e8ef', 2, 1798579864479, 10000, NULL),
-	('inbox/kitchen/tickets', '6', 'host:12806:12:52b68ced-e8ef', 2, 1798579864479, 10000, NULL),
-	('drained', 'inbox/billing/orders', 'drain', 1, 1798579854305, 600000, NULL),
-	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798579854305, 600000, NULL),
-	('drained', 'inbox/sagas/replies', 'drain', 1, 1798579854305, 600000, NULL),
-	('drained', 'saga/checkout', 'drain', 1, 1798579854305, 600000, NULL),
-	('drained', 'saga/child', 'drain', 1, 1798579854305, 600000, NULL),
-	('drained', 'saga/index', 'drain', 1, 1798579854305, 600000, NULL),
-	('drained', 'saga/report', 'drain', 1, 1798579854305, 600000, NULL),
-	('drained', 'schedule/report', 'drain', 1, 1798579854305, 600000, NULL),
-	('inbox/kitchen/tickets', '7', 'host:12806:12:52b68ced-e8ef', 2, 1798579864479, 10000, NULL),
-	('inbox/sagas/replies', '0', 'host:12806:13:52b68ced-e8ef', 2, 1798579864491, 10000, NULL),
-	('inbox/sagas/replies', '1', 'host:12806:13:52b68ced-e8ef', 2, 1798579864491, 10000, NULL),
-	('inbox/sagas/replies', '2', 'host:12806:13:52b68ced-e8ef', 2, 1798579864491, 10000, NULL),
-	('inbox/sagas/replies', '3', 'host:12806:13:52b68ced-e8ef', 2, 1798579864491, 10000, NULL),
-	('inbox/sagas/replies', '4', 'host:12806:13:52b68ced-e8ef', 2, 1798579864491, 10000, NULL),
-	('inbox/sagas/replies', '5', 'host:12806:13:52b68ced-e8ef', 2, 1798579864491, 10000, NULL),
-	('inbox/sagas/replies', '6', 'host:12806:13:52b68ced-e8ef', 2, 1798579864491, 10000, NULL),
-	('inbox/sagas/replies', '7', 'host:12806:13:52b68ced-e8ef', 2, 1798579864491, 10000, NULL),
-	('inbox/billing/orders/members', 'host:12806:11:52b68ced-e8ef', 'host:12806:11:52b68ced-e8ef', 1, 1798579864459, 10000, NULL),
-	('inbox/billing/orders', '0', 'host:12806:11:52b68ced-e8ef', 2, 1798579864486, 10000, NULL),
-	('inbox/billing/orders', '1', 'host:12806:11:52b68ced-e8ef', 2, 1798579864486, 10000, NULL),
-	('inbox/billing/orders', '2', 'host:12806:11:52b68ced-e8ef', 2, 1798579864486, 10000, NULL),
-	('inbox/billing/orders', '3', 'host:12806:11:52b68ced-e8ef', 2, 1798579864486, 10000, NULL),
-	('inbox/billing/orders', '4', 'host:12806:11:52b68ced-e8ef', 2, 1798579864486, 10000, NULL),
-	('inbox/billing/orders', '5', 'host:12806:11:52b68ced-e8ef', 2, 1798579864486, 10000, NULL),
-	('inbox/billing/orders', '6', 'host:12806:11:52b68ced-e8ef', 2, 1798579864486, 10000, NULL),
-	('inbox/billing/orders', '7', 'host:12806:11:52b68ced-e8ef', 2, 1798579864486, 10000, NULL),
-	('saga-runners/members', 'host:12806:9:52b68ced-e8ef', 'host:12806:9:52b68ced-e8ef', 1, 1798579864449, 10000, NULL),
-	('outbox/default/members', 'host:12806:10:52b68ced-e8ef', 'host:12806:10:52b68ced-e8ef', 1, 1798579864455, 10000, NULL),
-	('inbox/kitchen/tickets/members', 'host:12806:12:52b68ced-e8ef', 'host:12806:12:52b68ced-e8ef', 1, 1798579864458, 10000, NULL),
-	('outbox/default', 'mover', 'host:12806:10:52b68ced-e8ef', 1, 1798579864478, 10000, NULL),
-	('inbox/sagas/replies/members', 'host:12806:13:52b68ced-e8ef', 'host:12806:13:52b68ced-e8ef', 1, 1798579864470, 10000, NULL);
+	('drained', 'inbox/mail/orders', 'drain', 1, 1798581058969, 600000, NULL),
+	('drained', 'outbox/default', 'drain', 1, 1798581058969, 600000, NULL),
+	('inbox/mail/orders', '0', 'host:1213:2:45a7188c-7950', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '1', 'host:1213:2:45a7188c-7950', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '2', 'host:1213:2:45a7188c-7950', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '3', 'host:1213:2:45a7188c-7950', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '4', 'host:1213:2:45a7188c-7950', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '5', 'host:1213:2:45a7188c-7950', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '6', 'host:1213:2:45a7188c-7950', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '7', 'host:1213:2:45a7188c-7950', 1, 0, 10000, NULL),
+	('inbox/billing/orders', '0', 'host:1213:11:45a7188c-7950', 2, 1798581070534, 10000, NULL),
+	('inbox/billing/orders', '1', 'host:1213:11:45a7188c-7950', 2, 1798581070534, 10000, NULL),
+	('inbox/billing/orders', '2', 'host:1213:11:45a7188c-7950', 2, 1798581070534, 10000, NULL),
+	('inbox/billing/orders', '3', 'host:1213:11:45a7188c-7950', 2, 1798581070534, 10000, NULL),
+	('inbox/billing/orders', '4', 'host:1213:11:45a7188c-7950', 2, 1798581070534, 10000, NULL),
+	('inbox/billing/orders', '5', 'host:1213:11:45a7188c-7950', 2, 1798581070534, 10000, NULL),
+	('inbox/billing/orders', '6', 'host:1213:11:45a7188c-7950', 2, 1798581070534, 10000, NULL),
+	('inbox/billing/orders', '7', 'host:1213:11:45a7188c-7950', 2, 1798581070534, 10000, NULL),
+	('inbox/sagas/replies/members', 'host:1213:13:45a7188c-7950', 'host:1213:13:45a7188c-7950', 1, 1798581070559, 10000, NULL),
+	('inbox/sagas/replies', '0', 'host:1213:13:45a7188c-7950', 2, 1798581070614, 10000, NULL),
+	('inbox/sagas/replies', '1', 'host:1213:13:45a7188c-7950', 2, 1798581070614, 10000, NULL),
+	('inbox/sagas/replies', '2', 'host:1213:13:45a7188c-7950', 2, 1798581070614, 10000, NULL),
+	('inbox/sagas/replies', '3', 'host:1213:13:45a7188c-7950', 2, 1798581070614, 10000, NULL),
+	('inbox/sagas/replies', '4', 'host:1213:13:45a7188c-7950', 2, 1798581070614, 10000, NULL),
+	('inbox/sagas/replies', '5', 'host:1213:13:45a7188c-7950', 2, 1798581070614, 10000, NULL),
+	('inbox/sagas/replies', '6', 'host:1213:13:45a7188c-7950', 2, 1798581070614, 10000, NULL),
+	('inbox/sagas/replies', '7', 'host:1213:13:45a7188c-7950', 2, 1798581070614, 10000, NULL),
+	('inbox/kitchen/tickets', '0', 'host:1213:12:45a7188c-7950', 2, 1798581070590, 10000, NULL),
+	('inbox/kitchen/tickets', '1', 'host:1213:12:45a7188c-7950', 2, 1798581070590, 10000, NULL),
+	('inbox/kitchen/tickets', '2', 'host:1213:12:45a7188c-7950', 2, 1798581070590, 10000, NULL),
+	('inbox/kitchen/tickets', '3', 'host:1213:12:45a7188c-7950', 2, 1798581070590, 10000, NULL),
+	('inbox/kitchen/tickets', '4', 'host:1213:12:45a7188c-7950', 2, 1798581070590, 10000, NULL),
+	('inbox/kitchen/tickets', '5', 'host:1213:12:45a7188c-7950', 2, 1798581070590, 10000, NULL),
+	('inbox/kitchen/tickets', '6', 'host:1213:12:45a7188c-7950', 2, 1798581070590, 10000, NULL),
+	('inbox/kitchen/tickets', '7', 'host:1213:12:45a7188c-7950', 2, 1798581070590, 10000, NULL),
+	('drained', 'inbox/billing/orders', 'drain', 1, 1798581060173, 600000, NULL),
+	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798581060173, 600000, NULL),
+	('drained', 'inbox/sagas/replies', 'drain', 1, 1798581060173, 600000, NULL),
+	('drained', 'saga/checkout', 'drain', 1, 1798581060173, 600000, NULL),
+	('drained', 'saga/child', 'drain', 1, 1798581060173, 600000, NULL),
+	('drained', 'saga/index', 'drain', 1, 1798581060173, 600000, NULL),
+	('drained', 'saga/report', 'drain', 1, 1798581060173, 600000, NULL),
+	('drained', 'schedule/report', 'drain', 1, 1798581060173, 600000, NULL),
+	('saga-runners/members', 'host:1213:9:45a7188c-7950', 'host:1213:9:45a7188c-7950', 1, 1798581070522, 10000, '8b58c63a-0f6d-4a08-acc1-cb66dee90684'),
+	('inbox/kitchen/tickets/members', 'host:1213:12:45a7188c-7950', 'host:1213:12:45a7188c-7950', 1, 1798581070522, 10000, NULL),
+	('outbox/default/members', 'host:1213:10:45a7188c-7950', 'host:1213:10:45a7188c-7950', 1, 1798581070507, 10000, NULL),
+	('inbox/billing/orders/members', 'host:1213:11:45a7188c-7950', 'host:1213:11:45a7188c-7950', 1, 1798581070510, 10000, NULL),
+	('outbox/default', 'mover', 'host:1213:10:45a7188c-7950', 1, 1798581070519, 10000, NULL);
 INSERT INTO holdfast.holdfast_lock VALUES
-	('import', 1798579854422000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:12806:8:52b68ced-e8ef/1", "leftMs": 5000}]', 1798579854422, 499606);
+	('import', 1798581060435000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:1213:8:45a7188c-7950/1", "leftMs": 5000}]', 1798581060435, 499606);
 INSERT INTO holdfast.holdfast_outbox VALUES
-	('replica', 6, 0, 7, 1798579854584, NULL, 'e0f9e42f-f95b-488f-8c60-b6af5f4b8df1', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2c3b69cee-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798579854574001]],"alive":[["berlin",1798579854574001,{"at":"01a2c3b69cee-0000-berlin","value":"soup"}]]}}', NULL),
-	('default', 9, 1, 8, 1798579854585, NULL, '849ab7d2-f190-46e9-95bd-b8af13d6e925', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
+	('replica', 6, 0, 7, 1798581060723, NULL, '9e322c1d-470d-4fda-b1c7-986489eb4608', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2c3c90461-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798581060705001]],"alive":[["berlin",1798581060705001,{"at":"01a2c3c90461-0000-berlin","value":"soup"}]]}}', NULL),
+	('default', 9, 1, 8, 1798581060729, NULL, '4e16b2b2-9318-4ca6-abf8-e45b1078b604', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_outbox_floor VALUES
-	('default', 2, '1798579853.26866 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
+	('default', 2, '1798581058.06149 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
 INSERT INTO holdfast.holdfast_outbox_later VALUES
-	(1, 'default', 13, 1798666253801, 1798579853802, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
+	(1, 'default', 13, 1798667459066, 1798581059067, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_queue_group VALUES
-	(131254335043894, 'orders', 'mail', 8),
-	(52920820902771, 'tickets', 'kitchen', 8),
-	(105344760503930, 'replies', 'sagas', 8),
-	(140721129448679, 'orders', 'billing', 8);
+	(48311866840140, 'orders', 'mail', 8),
+	(74584731973707, 'orders', 'billing', 8),
+	(113932198160894, 'replies', 'sagas', 8),
+	(34198973690728, 'tickets', 'kitchen', 8);
 INSERT INTO holdfast.holdfast_queue_head VALUES
 	(1, 6, NULL);
 INSERT INTO holdfast.holdfast_queue_message VALUES
-	(0, 1798579853794, 1798579853889, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
-	(1, 1798579853797, 1798579853889, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
-	(2, 1798579853799, 1798579853889, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
-	(3, 1798579853800, 1798579853889, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
-	(4, 1798579854065, 1798579854095, 11, 0, 'tickets', 'asking~o1c5r8wu/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~o1c5r8wu","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
-	(5, 1798579854065, 1798579854095, 15, 0, 'tickets', 'cancelled~whq2bbd75/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~whq2bbd75","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+	(0, 1798581059039, 1798581059208, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
+	(1, 1798581059049, 1798581059208, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
+	(2, 1798581059060, 1798581059208, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
+	(3, 1798581059063, 1798581059208, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
+	(4, 1798581059732, 1798581059743, 15, 0, 'tickets', 'cancelled~1fzn1vgz2s/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1fzn1vgz2s","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
+	(5, 1798581059734, 1798581059743, 11, 0, 'tickets', 'asking~t1jgtw2ed/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~t1jgtw2ed","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 INSERT INTO holdfast.holdfast_queue_pending VALUES
-	(131254335043894, 0, 1798579853889, 5),
-	(131254335043894, 1, 1798579853889, 7),
-	(131254335043894, 2, 1798579853889, 1),
-	(131254335043894, 3, 1798579853889, 1);
+	(48311866840140, 0, 1798581059208, 5),
+	(48311866840140, 1, 1798581059208, 7),
+	(48311866840140, 2, 1798581059208, 1),
+	(48311866840140, 3, 1798581059208, 1);
 INSERT INTO holdfast.holdfast_queue_topic VALUES
-	('tickets', 0, 0),
+	('orders', 0, 0),
 	('replies', 0, 0),
-	('orders', 0, 0);
+	('tickets', 0, 0);
 INSERT INTO holdfast.holdfast_replica_change VALUES
-	(301, 1, 629594491488);
+	(301, 1, 698318100529);
 INSERT INTO holdfast.holdfast_replica_member VALUES
 	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_replica_record VALUES
-	('cart', 'ada', '[["berlin",1798579854574001]]', '[["berlin",1798579854574001,{"at":"01a2c3b69cee-0000-berlin","value":"soup"}]]', 0, 20686664205384, 120476361919072, 1798579854576, 0);
+	('cart', 'ada', '[["berlin",1798581060705001]]', '[["berlin",1798581060705001,{"at":"01a2c3c90461-0000-berlin","value":"soup"}]]', 0, 20686664205384, 237093318072369, 1798581060709, 0);
 INSERT INTO holdfast.holdfast_saga VALUES
-	(249275264241939, 1798579853823, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798666253823, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(23596331798601, 1798579853825, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, '90f46ae4-c70f-4630-8151-8ce6db8c1c94', 'index', NULL, NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798666253827, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(268442825287488, 1798579853808, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798666254007, 1798579854016, 1798579853939, 1, 'host:12806:3:52b68ced-e8ef', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(81462149701323, 1798579853811, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798579854017, 1798579853939, 1, 'host:12806:3:52b68ced-e8ef', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(124921321766329, 1798579853810, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798579854044, 1798579853939, 1, 'host:12806:3:52b68ced-e8ef', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(1883651984094, 1798579853814, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798579854047, 1798579853939, 1, 'host:12806:3:52b68ced-e8ef', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(91664444107409, 1798579853815, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798579854047, 1798579853939, 1, 'host:12806:3:52b68ced-e8ef', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(42389198107650, 1798579853816, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798646507096, 1798579854044, 1798579853939, 1, 'host:12806:3:52b68ced-e8ef', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(134049634700823, 1798579853813, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798579854044, 1798579853939, 1, 'host:12806:3:52b68ced-e8ef', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(23591359758609, 1798579854028, NULL, 124921321766329, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798666254083, 1798579854091, 1798579854079, 1, 'host:12806:3:52b68ced-e8ef', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(143013492581051, 1798579853805, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798579853939, 1, 'host:12806:3:52b68ced-e8ef', NULL, 1798579854107, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(97904521972642, 1798579853820, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798579853939, 1, 'host:12806:3:52b68ced-e8ef', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
-	(155329225697635, 1798579853819, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798643958432, 1798579854125, 1798579853939, 1, 'host:12806:3:52b68ced-e8ef', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
-	(64748285116702, 1798579854553, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798579854553, NULL, 1798579854553, 1, 'host:12806:9:52b68ced-e8ef', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(133898283567876, 1798579854579, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798579854579, NULL, 1798579854579, 1, 'host:12806:9:52b68ced-e8ef', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
+	(198867726752230, 1798581059108, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798667459108, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(28621029600252, 1798581059115, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, 'e8a0b9ea-9faa-4bbe-80c9-254c17919e59', 'index', NULL, NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798667459125, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(3710776394552, 1798581059083, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798581059660, 1798581059455, 1, 'host:1213:3:45a7188c-7950', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(81882799227139, 1798581059081, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798581059722, 1798581059454, 1, 'host:1213:3:45a7188c-7950', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(265783286953959, 1798581059077, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798667459667, 1798581059688, 1798581059454, 1, 'host:1213:3:45a7188c-7950', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(182208022495929, 1798581059072, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798581059454, 1, 'host:1213:3:45a7188c-7950', NULL, 1798581059729, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(146669530343572, 1798581059095, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798581059730, 1798581059453, 1, 'host:1213:3:45a7188c-7950', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(93949412492045, 1798581059099, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798660235448, 1798581059722, 1798581059454, 1, 'host:1213:3:45a7188c-7950', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(81932928008485, 1798581059088, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798581059722, 1798581059448, 1, 'host:1213:3:45a7188c-7950', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(118292806533609, 1798581059086, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798581059722, 1798581059454, 1, 'host:1213:3:45a7188c-7950', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(55551293596713, 1798581059104, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798581059455, 1, 'host:1213:3:45a7188c-7950', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
+	(227009862696372, 1798581059676, NULL, 81882799227139, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798667459761, 1798581059763, 1798581059752, 1, 'host:1213:3:45a7188c-7950', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(40155331686981, 1798581059102, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798656195974, 1798581059784, 1798581059454, 1, 'host:1213:3:45a7188c-7950', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
+	(13992120058074, 1798581060679, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798581060679, NULL, 1798581060679, 1, 'host:1213:9:45a7188c-7950', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(134633266759673, 1798581060713, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798581060713, NULL, 1798581060713, 1, 'host:1213:9:45a7188c-7950', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
 INSERT INTO holdfast.holdfast_saga_call VALUES
-	(268442825287488, 1798579853949, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798579853960, NULL),
-	(143013492581051, 1798579853949, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798579853958, NULL),
-	(124921321766329, 1798579853949, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798579853964, NULL),
-	(81462149701323, 1798579853949, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798579853965, NULL),
-	(134049634700823, 1798579853949, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798579853987, NULL),
-	(1883651984094, 1798579853949, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798579853988, NULL),
-	(91664444107409, 1798579853949, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798579853993, NULL),
-	(42389198107650, 1798579853949, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798579853994, NULL),
-	(143013492581051, 1798579853976, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798579854005, NULL),
-	(268442825287488, 1798579853977, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798579854006, NULL),
-	(124921321766329, 1798579853979, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798579854006, NULL),
-	(81462149701323, 1798579853982, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798579854006, NULL),
-	(268442825287488, 1798579854007, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798666254007, 1798579854007, NULL),
-	(42389198107650, 1798579854003, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798579854039}', '[{"phase":"do","beganAtMs":1798579854036,"retryAtMs":1798646507096,"endedAtMs":1798579854037,"worker":"host:12806:3:52b68ced-e8ef","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798646507096, NULL, NULL),
-	(134049634700823, 1798579854000, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798579854040, NULL),
-	(1883651984094, 1798579854002, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798579854040, NULL),
-	(91664444107409, 1798579854002, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798579854040, NULL),
-	(124921321766329, 1798579854008, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(1883651984094, 1798579854042, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(91664444107409, 1798579854042, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(155329225697635, 1798579854051, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798579854084, NULL),
-	(97904521972642, 1798579854057, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798579854084, NULL),
-	(23591359758609, 1798579854083, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798666254083, 1798579854083, NULL),
-	(155329225697635, 1798579854085, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798579854085, NULL),
-	(97904521972642, 1798579854085, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798579854085, NULL),
-	(143013492581051, 1798579854008, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, NULL, 1798579854101, NULL),
-	(155329225697635, 1798579853949, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798579854114}', '[{"phase":"compensate","beganAtMs":1798579854096,"retryAtMs":1798643958432,"endedAtMs":1798579854113,"worker":"host:12806:3:52b68ced-e8ef","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798643958432, 1798579854046, NULL),
-	(97904521972642, 1798579853949, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798579854115}', '[{"phase":"compensate","beganAtMs":1798579854096,"endedAtMs":1798579854114,"worker":"host:12806:3:52b68ced-e8ef","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798579854051, NULL),
-	(64748285116702, 1798579854554, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798579854560, NULL),
-	(64748285116702, 1798579854562, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
+	(3710776394552, 1798581059494, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581059573, NULL),
+	(81882799227139, 1798581059494, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581059561, NULL),
+	(182208022495929, 1798581059493, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581059554, NULL),
+	(265783286953959, 1798581059494, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581059570, NULL),
+	(81932928008485, 1798581059494, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581059635, NULL),
+	(93949412492045, 1798581059494, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581059637, NULL),
+	(3710776394552, 1798581059592, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581059641, NULL),
+	(118292806533609, 1798581059494, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581059632, NULL),
+	(146669530343572, 1798581059494, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581059636, NULL),
+	(81882799227139, 1798581059609, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581059665, NULL),
+	(182208022495929, 1798581059613, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581059665, NULL),
+	(265783286953959, 1798581059622, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581059665, NULL),
+	(81882799227139, 1798581059668, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(265783286953959, 1798581059668, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798667459667, 1798581059668, NULL),
+	(93949412492045, 1798581059660, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798581059711}', '[{"phase":"do","beganAtMs":1798581059702,"retryAtMs":1798660235448,"endedAtMs":1798581059708,"worker":"host:1213:3:45a7188c-7950","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798660235448, NULL, NULL),
+	(81932928008485, 1798581059658, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581059713, NULL),
+	(182208022495929, 1798581059668, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, NULL, 1798581059723, NULL),
+	(118292806533609, 1798581059670, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581059713, NULL),
+	(13992120058074, 1798581060680, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581060691, NULL),
+	(13992120058074, 1798581060694, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(40155331686981, 1798581059494, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798581059773}', '[{"phase":"compensate","beganAtMs":1798581059770,"retryAtMs":1798656195974,"endedAtMs":1798581059773,"worker":"host:1213:3:45a7188c-7950","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798656195974, 1798581059682, NULL),
+	(146669530343572, 1798581059687, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581059719, NULL),
+	(146669530343572, 1798581059720, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(227009862696372, 1798581059761, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798667459761, 1798581059761, NULL),
+	(55551293596713, 1798581059494, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798581059774}', '[{"phase":"compensate","beganAtMs":1798581059770,"endedAtMs":1798581059774,"worker":"host:1213:3:45a7188c-7950","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798581059692, NULL),
+	(81932928008485, 1798581059718, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(40155331686981, 1798581059690, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581059744, NULL),
+	(55551293596713, 1798581059699, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581059744, NULL),
+	(40155331686981, 1798581059745, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798581059745, NULL),
+	(55551293596713, 1798581059745, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798581059745, NULL);
 INSERT INTO holdfast.holdfast_saga_runner VALUES
 	('checkout', '', NULL, '{"concurrencyPerWorker":10}'),
 	('child', '', NULL, '{"concurrencyPerWorker":10}'),
 	('index', '', NULL, '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
 	('report', '', 'schedule', '{"concurrencyPerWorker":10}'),
-	('checkout', 'host:12806:9:52b68ced-e8ef', NULL, '{"concurrencyPerWorker":10}'),
-	('child', 'host:12806:9:52b68ced-e8ef', NULL, '{"concurrencyPerWorker":10}'),
-	('index', 'host:12806:9:52b68ced-e8ef', NULL, '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
-	('report', 'host:12806:9:52b68ced-e8ef', 'schedule', '{"concurrencyPerWorker":10}');
+	('checkout', 'host:1213:9:45a7188c-7950', NULL, '{"concurrencyPerWorker":10}'),
+	('child', 'host:1213:9:45a7188c-7950', NULL, '{"concurrencyPerWorker":10}'),
+	('index', 'host:1213:9:45a7188c-7950', NULL, '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
+	('report', 'host:1213:9:45a7188c-7950', 'schedule', '{"concurrencyPerWorker":10}');
 INSERT INTO holdfast.holdfast_saga_schedule VALUES
-	('report', 1798579853928, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:12806:9:52b68ced-e8ef","isFunction":true}]', NULL, NULL, 1798599600000, NULL, 1, NULL, NULL, NULL);
+	('report', 1798581059374, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:1213:9:45a7188c-7950","isFunction":true}]', NULL, NULL, 1798599600000, NULL, 1, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_saga_signal VALUES
-	(1798579854580574, 'signalled', 134049634700823, 'checkout', 'approved', '8bcde9d5-35ec-41e3-abae-6cb41e4d9092', 'null', 1798579854581, NULL),
-	(1798579854582650, 'cancelled', 91664444107409, 'checkout', '/cancel', 'c2c37b09-952e-4d84-a4bc-a3895fc5c148', NULL, 1798579854583, NULL);
+	(1798581060715210, 'signalled', 118292806533609, 'checkout', 'approved', '3e80e28c-e632-4937-8963-33dd00cdef41', 'null', 1798581060715, NULL),
+	(1798581060718101, 'cancelled', 146669530343572, 'checkout', '/cancel', 'd5301ecd-a2dd-43d3-96ec-61629eb0e6a1', NULL, 1798581060718, NULL);
 INSERT INTO holdfast.holdfast_schema VALUES
 	(1, 1, 1);
 INSERT INTO holdfast.holdfast_two_phase VALUES
-	('877241d3b9e334a23e9e418b', '3523f4e3e37c0fbc', 'commit', '{"bank":"7724841646537970208/5"}', '09bdbca7-609f-4fdd-a968-ee819d924ec2', 1798579854374, 1798579854378, 1798579854394, NULL, 948, 315360000000),
-	('52dd448aa0e6ad43a04b1371', '3523f4e3e37c0fbc', 'commit', '{"bank":"7724841646537970208/5"}', '09bdbca7-609f-4fdd-a968-ee819d924ec2', 1798579854409, 1798579854411, NULL, NULL, 952, 315360000000);
+	('36c4473391815ac4cfebc40d', '828916369b9e379b', 'commit', '{"bank":"7724846820741948649/5"}', '599a0877-63bd-490a-8dfe-9639859aa57a', 1798581060312, 1798581060332, 1798581060364, NULL, 940, 315360000000),
+	('f6a844e38398448199bf1591', '828916369b9e379b', 'commit', '{"bank":"7724846820741948649/5"}', '599a0877-63bd-490a-8dfe-9639859aa57a', 1798581060400, 1798581060410, NULL, NULL, 944, 315360000000);
 INSERT INTO holdfast.holdfast_two_phase_log VALUES
-	('default', '3523f4e3e37c0fbc', '{"shop":"7724841646537970208/5 53268662 7724841646537970208/5 53268662","bank":"7724841646537970208/5 53268662 7724841646537970208/5 53268662"}', 0);
+	('default', '828916369b9e379b', '{"shop":"7724846820741948649/5 58061486 7724846820741948649/5 58061486","bank":"7724846820741948649/5 58061486 7724846820741948649/5 58061486"}', 0);
 INSERT INTO holdfast.holdfast_two_phase_receipt VALUES
-	('3523f4e3e37c0fbc', 'bank', 1798579854374, '877241d3b9e334a23e9e418b');
+	('828916369b9e379b', 'bank', 1798581060312, '36c4473391815ac4cfebc40d');
 INSERT INTO public.effect VALUES
 	('request', ''),
 	('completed reserve', ''),
-	('sleeping reserve', ''),
 	('parent reserve', ''),
+	('sleeping reserve', ''),
 	('waiting reserve', ''),
 	('signalled reserve', ''),
 	('asking reserve', ''),
 	('cancelled reserve', ''),
 	('retrying reserve', ''),
+	('billing handled', ''),
 	('compensating reserve', ''),
 	('stuck reserve', ''),
 	('completed ship', ''),
-	('asking cook', '["replies","asking~o1c5r8wu","cook"]'),
-	('cancelled cook', '["replies","cancelled~whq2bbd75","cook"]'),
-	('billing handled', ''),
+	('cancelled cook', '["replies","cancelled~1fzn1vgz2s","cook"]'),
+	('asking cook', '["replies","asking~t1jgtw2ed","cook"]'),
 	('transfer finished credit', ''),
 	('transfer finished debit', ''),
 	('transfer decided credit', ''),
 	('crashed reserve', ''),
-	('given', '{"key":"98af087c-8c4b-8917-96f0-1283312139eb","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTc5ODU0NTc0MDAxXV0","id":"7825488622542424286","token":"1798579854422000"}');
-SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798579853285085, true);
+	('given', '{"key":"c4eaeb6c-341c-8bb6-9fb9-8cbb31258b14","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTgxMDYwNzA1MDAxXV0","id":"7825488622542424286","token":"1798581060435000"}');
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798581058077909, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_later_id_seq', 1, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_sequence_seq', 8, true);
 ALTER TABLE ONLY holdfast.holdfast_audit
@@ -1286,13 +1287,13 @@ CREATE INDEX holdfast_two_phase_finished ON holdfast.holdfast_two_phase USING bt
 CREATE INDEX holdfast_two_phase_open ON holdfast.holdfast_two_phase USING btree (log, begun_at_ms, id) WHERE (finished_at_ms IS NULL);
 CREATE TRIGGER holdfast_count AFTER INSERT OR DELETE OR UPDATE ON holdfast.holdfast_replica_record FOR EACH ROW EXECUTE FUNCTION holdfast.holdfast_replica_count();
 CREATE TRIGGER holdfast_count_all AFTER TRUNCATE ON holdfast.holdfast_replica_record FOR EACH STATEMENT EXECUTE FUNCTION holdfast.holdfast_replica_count();
-UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7724841646537970208/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
+UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7724846820741948649/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
 COMMIT;
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer decided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(3523f4e3e37c0fbc,bank,1798579854409,52dd448aa0e6ad43a04b1371)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:3523f4e3e37c0fbc:52dd448aa0e6ad43a04b1371:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(828916369b9e379b,bank,1798581060400,f6a844e38398448199bf1591)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:828916369b9e379b:f6a844e38398448199bf1591:bank';
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer undecided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(3523f4e3e37c0fbc,bank,1798579854412,35334b9bb5e64d1006214fcc)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:3523f4e3e37c0fbc:35334b9bb5e64d1006214fcc:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(828916369b9e379b,bank,1798581060409,dc5647f5badd90d6224dab7d)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:828916369b9e379b:dc5647f5badd90d6224dab7d:bank';

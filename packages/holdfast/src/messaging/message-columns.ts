@@ -1,3 +1,5 @@
+import { NOW_MS } from '../store/sql/store-time.ts'
+
 /** The message columns that several tables share. */
 export const MESSAGE = `  message_id text not null,
   topic text not null,
@@ -5,7 +7,5 @@ export const MESSAGE = `  message_id text not null,
   payload text not null,
   headers text`
 
-export const NOW = {
-  postgres: '(extract(epoch from clock_timestamp()) * 1000)::bigint',
-  sqlite: "(cast((julianday('now') - 2440587.5) * 86400000.0 as integer))",
-}
+/** The default of a column with a time. SQLite needs the parentheses. */
+export const NOW = { postgres: NOW_MS.postgres, sqlite: `(${NOW_MS.sqlite})` }

@@ -1,12 +1,13 @@
 import type { Dialect, InsertColumn } from '../sql/dialect.ts'
 import { quoteName } from '../sql/quote-name.ts'
 import { Sql, type SqlValue, sql } from '../sql/sql.ts'
+import { NOW_MS } from '../sql/store-time.ts'
 
 export const SERVER_RUN = "(select date_part('microseconds', pg_postmaster_start_time())::integer)"
 export const DATABASE_ID =
   "(select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database())"
 
-/** Needs PostgreSQL 13 or later. All tests run on 18; the store and lease tests have also run on 15. */
+/** Needs PostgreSQL 13 or later. */
 export const postgresDialect: Dialect = {
   name: 'postgres',
   quoteName,
@@ -23,7 +24,7 @@ export const postgresDialect: Dialect = {
   lateral: true,
   writableCte: true,
   // `date_part` is faster than `extract`, which computes with the type `numeric`.
-  nowMs: sql.raw("(date_part('epoch', clock_timestamp()) * 1000)::bigint"),
+  nowMs: sql.raw(NOW_MS.postgres),
   greatest: sql.raw('greatest'),
 
   insertRows(table, columns, rows, options = {}) {

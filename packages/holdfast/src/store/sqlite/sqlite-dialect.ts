@@ -1,6 +1,7 @@
 import type { Dialect } from '../sql/dialect.ts'
 import { quoteName } from '../sql/quote-name.ts'
 import { type SqlValue, sql } from '../sql/sql.ts'
+import { NOW_MS } from '../sql/store-time.ts'
 
 const SERIAL = 'serializable: one transaction writes at a time, and each reads one snapshot'
 
@@ -15,7 +16,7 @@ export const sqliteDialect: Dialect = {
   singleWriter: true,
   lateral: false,
   writableCte: false,
-  nowMs: sql.raw("cast((julianday('now') - 2440587.5) * 86400000.0 as integer)"),
+  nowMs: sql.raw(NOW_MS.sqlite),
   greatest: sql.raw('max'),
 
   insertRows(table, columns, rows, options = {}) {

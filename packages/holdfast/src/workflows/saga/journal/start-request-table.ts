@@ -1,13 +1,10 @@
 import { TEN_YEARS_MS } from '../../../core/validation/option-schemas.ts'
 import { type Ddl, quoteBody } from '../../../store/migrations/ddl.ts'
+import { NOW_MS } from '../../../store/sql/store-time.ts'
 import { SAGA_ID_LENGTH_MAX } from './rows.ts'
 import { SIGNAL_NUMBER } from './tables.ts'
 import { MAX_INPUT_BYTES } from './value.ts'
 
-const NOW_MS = {
-  postgres: "(date_part('epoch', clock_timestamp()) * 1000)::bigint",
-  sqlite: "cast((julianday('now') - 2440587.5) * 86400000.0 as integer)",
-}
 const INPUT_BYTES = { postgres: 'octet_length(input)', sqlite: 'length(cast(input as blob))' }
 
 const parameters = (input: string): string => `(
