@@ -83,7 +83,7 @@ function draw(title, bars, better = bars[0].unit in COSTS ? 'lower' : 'higher') 
   const sorted = bars.toSorted((a, b) => (better === 'higher' ? b.median - a.median : a.median - b.median))
   const shapes = sorted.flatMap(({ system, median, runs }, index) => {
     const y = TOP + index * ROW
-    const color = /^holdfast/i.test(system) ? '#14a394' : '#afb8c1'
+    const color = /^holdfast/i.test(system) ? '#4f56d3' : '#afb8c1'
     const shown = median >= 10 ? Math.round(median).toLocaleString('en') : median.toFixed(1)
     const end = xOf(Math.max(...runs))
     return [

@@ -1,6 +1,7 @@
 /**
  * Follows README.md from top to bottom in one empty folder, with its commands exactly as written. It skips only the
- * two commands for a checkout, which CI runs itself. The word after a block's language says how to treat the block.
+ * two commands for a checkout, which CI runs itself, and the first block, which needs PostgreSQL (first-screen.e2e.test.ts).
+ * The word after a block's language says how to treat the block.
  */
 import { spawn, spawnSync } from 'node:child_process'
 import { chmodSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -32,6 +33,7 @@ it('follows the README from the installation to a start without development pack
 
   let printed = ''
   const steps: Record<string, (block: Block) => unknown> = {
+    ts: () => {},
     'sh checkout': () => {},
     'text demo': () => {},
     'sh pack': ({ text }) =>
