@@ -139,6 +139,15 @@ const halves = [
   system('db', `${TESTS}/*.db.test.ts`, quick),
 ]
 
+/** The tests of leases and time limits. */
+const TIMED = [
+  'primitives/lease/*',
+  'core/time/*',
+  'store/{engine/deadline.unit,postgres/idle-limit.db}',
+  'api/{jobs,messages}/attempts.e2e',
+  'workflows/saga/runner/{stopping.db,zombies.fault}',
+]
+
 const twoWorkers = { maxWorkers: 2, sequence: { groupOrder: 1 } }
 
 /** The contract of the adapters, on the bundles that bundled-setup.ts writes. */
@@ -157,6 +166,14 @@ bundled.resolve.alias.unshift(
 const further = [
   system('libraries', `${LIBRARIES}/*.test.ts`, { globalSetup: [`${LIBRARIES}/global-setup.ts`, SERVERS] }),
   bundled,
+  system('stalls', `${TESTS}/*.test.ts`, {
+    ...offline,
+    include: TIMED.map((files) => `packages/holdfast/test/${files}.test.ts`),
+    setupFiles: ['test/support/each-file/setup.ts', 'test/support/each-file/stalls.ts'],
+    // The processes are stopped most of the time.
+    maxWorkers: 8,
+    sequence: { groupOrder: 2 },
+  }),
   system('studio', 'packages/holdfast/test/admin/studio/{browser,incidents}.test.ts', offline),
   system('kafka', `${KAFKA}/*.test.ts`, { ...twoWorkers, globalSetup: `${KAFKA}/global-setup.ts` }),
   system('python', 'test/python/*.test.ts', {

@@ -21,7 +21,7 @@ permissions:
 jobs:
   suites:
     runs-on: ubuntu-latest
-    timeout-minutes: ${{ inputs.all && 120 || 45 }}
+    timeout-minutes: ${{ inputs.all && 180 || 45 }}
     container:
       image: node:${{ inputs.node || 20 }}-bookworm
       # The cluster tests create network namespaces. The init process reaps the processes that tests kill.

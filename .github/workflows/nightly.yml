@@ -9,12 +9,23 @@ permissions:
   contents: read
 
 jobs:
-  # `.ci/run --all` draws new seeds for the random tests.
+  # `.ci/run --all` draws new seeds for the random tests. It also stalls the tests of time limits, and runs the oldest and the newest PostgreSQL.
   test:
     uses: ./.github/workflows/ci.yml
     with:
       all: true
       node: 24
+
+  # Fails if a new release of a library has changed a member that a guard needs.
+  latest-libraries:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    container:
+      image: node:24-bookworm
+      options: --init --shm-size 1g
+    steps:
+      - uses: actions/checkout@v5
+      - run: .ci/run latest-libraries
 
   # A separate job, because measuring slows the tests down. There is no threshold.
   coverage:

@@ -28,7 +28,8 @@ function warnings() {
 
 it('lets a handler wait for longer than idle_in_transaction_session_timeout', async () => {
   const shop = await freshShop('postgres')
-  const pool = new pg.Pool({ connectionString: shop.url, idle_in_transaction_session_timeout: 1_500 })
+  // A stall of this process stops the pings, so the limit is longer than one.
+  const pool = new pg.Pool({ connectionString: shop.url, idle_in_transaction_session_timeout: 7_000 })
   const hf = onPg(pool, { log: silentLog })
   onTestFinished(() => hf.close().then(() => pool.end()))
   const orders = hf.topic('orders', { events: { placed: Order }, key: (order) => order.id })
@@ -37,7 +38,7 @@ it('lets a handler wait for longer than idle_in_transaction_session_timeout', as
     async placed(tx, _order, { attempt }) {
       await tx.query(`insert into effect (what) values ('sent')`)
       attempts.push(attempt)
-      await sleep(2_500)
+      await sleep(8_000)
     },
   })
   await place(shop, 'a')

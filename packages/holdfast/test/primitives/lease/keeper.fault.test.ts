@@ -1,8 +1,10 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { tempFolder } from '#support/files'
+import { endLeases } from '#support/leases'
 import { freshPool } from '#support/postgres'
 import { startFixture } from '#support/process'
 import { openSqlite } from '#support/sqlite'
+import { standingClock } from '#support/standing-clock'
 import { postgres, sqlite } from '#support/store-engines'
 import { until } from '#support/wait'
 import {
@@ -21,15 +23,22 @@ import type { Store } from '../../../src/store/store.ts'
 
 const names = Array.from({ length: 8 }, (_, i) => `${i}`)
 
+/** No lease with this time expires during a test. */
+const NEVER_MS = 600_000
+
 const openers = {
   postgres: async () => {
     const database = await freshPool()
-    return { store: postgres(database.pool), address: database.url, close: () => database.drop() }
+    return {
+      store: postgres(database.pool, { clock: standingClock() }),
+      address: database.url,
+      close: () => database.drop(),
+    }
   },
   sqlite: async () => {
     const folder = tempFolder('keeper')
     const address = folder.file('db.sqlite')
-    const store = sqlite({ open: () => openSqlite(address) as never })
+    const store = sqlite({ open: () => openSqlite(address) as never, clock: standingClock() })
     const close = async () => {
       await store.close()
       folder.remove()
@@ -96,10 +105,13 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
     // On SQLite a long transaction would block all writers, so the test only queues short transactions.
     const wait = name === 'postgres' ? () => gate : async () => {}
     const others = Array.from({ length: 40 }, () =>
-      store.transaction(async (tx) => {
-        await tx.query('select 1')
-        await wait()
-      }),
+      store.transaction(
+        async (tx) => {
+          await tx.query('select 1')
+          await wait()
+        },
+        { application: true, timeoutMs: NEVER_MS },
+      ),
     )
     const [first] = keeper.held
     const usableUntilMs = first?.usableUntilMs ?? 0
@@ -115,7 +127,7 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
     const holders = new Map<string, string>()
     const twice: string[] = []
     const watch = (who: string): Partial<KeepLeasesOptions> => ({
-      ttlMs: 600_000, // no lease expires during the test
+      ttlMs: NEVER_MS,
       onGained: (held) => {
         if (holders.has(held.name)) twice.push(`${held.name} by ${holders.get(held.name)} and ${who}`)
         holders.set(held.name, who)
@@ -145,14 +157,16 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
     const child = startFixture<{ gained?: string; epoch: number }>(
       new URL('./fixtures/holder.ts', import.meta.url),
       {
-        args: [opened.address, '1500', ...names],
+        args: [opened.address, String(NEVER_MS), ...names],
       },
     )
     await until(() => child.lines.filter((line) => line.gained !== undefined).length === 8)
     const gained: HeldLease[] = []
-    const keeper = keep({ onGained: (held) => void gained.push(held) })
+    const keeper = keep({ ttlMs: NEVER_MS, onGained: (held) => void gained.push(held) })
     await holds(keeper, 4)
     await child.kill()
+    const leases = await listLeases(store, { scope: 'zombies' })
+    await endLeases(store, { owner: String(leases.find(({ owner }) => owner !== keeper.owner)?.owner) })
     await holds(keeper, 8)
     for (const held of gained) expect(held.epoch).toBe(2n)
   })
@@ -173,8 +187,7 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
     await holds(a, 8)
     const b = keep()
     await until(() => draining.length === 4)
-    const startMs = performance.now()
-    await until(() => performance.now() - startMs > 2_000) // longer than the lease
+    await store.clock.sleep(2_000) // longer than the lease
     for (const held of draining) {
       expect(held.isHeld()).toBe(true)
       const work = store.transaction((tx) =>

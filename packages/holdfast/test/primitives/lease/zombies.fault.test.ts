@@ -67,9 +67,9 @@ async function open(name: string) {
         },
       )
     ).map((row) => Number(row.epoch))
-  const start = async (query = '') => {
+  const start = async () => {
     const child = startFixture<Line>(new URL('./fixtures/holder.ts', import.meta.url), {
-      args: [address + query, String(TTL_MS), 'n'],
+      args: [address, String(TTL_MS), 'n'],
     })
     await child.line((line) => line.gained === 'n')
     return child
@@ -147,9 +147,9 @@ describe.each(Object.keys(stores))('zombies on %s', (name) => {
   })
 })
 
-it('on PostgreSQL, a holder paused in a transaction blocks the takeover until its session times out', async () => {
+it('on PostgreSQL, a holder paused in a transaction blocks the takeover until its session ends', async () => {
   const { store, start, freeze, takeOver, ended, written } = await open('postgres')
-  const zombie = await start('?options=-c%20idle_in_transaction_session_timeout%3D3000')
+  const zombie = await start()
   zombie.send('inside')
   await zombie.line((line) => line.inside === true)
   await freeze(zombie)
@@ -163,6 +163,10 @@ it('on PostgreSQL, a holder paused in a transaction blocks the takeover until it
   })
   await expect(early).rejects.toMatchObject({ code: 'TRANSACTION_TIMEOUT', outcome: 'not-applied' })
 
+  // The idle limit does the same, at a time that the test cannot choose. See idle-limit.db.test.ts.
+  await store.query(
+    "select pg_terminate_backend(pid) from pg_stat_activity where datname = current_database() and state = 'idle in transaction'",
+  )
   expect((await takeOver()).epoch).toBe(2n)
   zombie.send('go on')
   zombie.thaw()

@@ -1,0 +1,31 @@
+import { execFileSync } from 'node:child_process'
+import { chmodSync, existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+
+/** Returns the folder of a version of an npm package that the checkout does not have. Installs and caches it if needed. */
+export function cachedPackage(name: string, version: string): string {
+  const cache = join(tmpdir(), 'holdfast-packages')
+  const folder = join(cache, `${name.replaceAll('/', '-')}@${version}`)
+  const installed = join(folder, 'node_modules', name)
+  if (existsSync(installed)) return installed
+  mkdirSync(cache, { recursive: true })
+  const fresh = mkdtempSync(join(cache, 'new-'))
+  chmodSync(fresh, 0o755) // under root, PostgreSQL runs as another user
+  writeFileSync(
+    join(fresh, 'package.json'),
+    JSON.stringify({ private: true, allowScripts: { [name]: true } }),
+  )
+  execFileSync('npm', ['install', '--no-audit', '--no-fund', `${name}@${version}`], {
+    cwd: fresh,
+    stdio: ['ignore', 'ignore', 'inherit'],
+    shell: process.platform === 'win32',
+  })
+  try {
+    renameSync(fresh, folder) // atomic, so the cache never contains a partial download
+  } catch (error) {
+    rmSync(fresh, { recursive: true, force: true })
+    if (!existsSync(installed)) throw error
+  }
+  return installed
+}
