@@ -14,7 +14,7 @@ import { filesUnder, root, run } from './tool.mjs'
 const TEXT_FRAGMENT = ':~:text='
 
 const pages = [
-  ...['README.md', 'CHANGELOG.md', 'CONTRIBUTING.md', 'clients/python/README.md'],
+  ...['README.md', 'CHANGELOG.md', 'CONTRIBUTING.md', 'clients/python/README.md', 'bench/README.md'],
   ...filesUnder('docs', '.md'),
   ...filesUnder('examples', '.md'),
 ]

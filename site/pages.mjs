@@ -12,7 +12,7 @@ export const PAGES = new Map([
   ['clients/python/README.md', 'reference/python.md'],
   ...filesUnder('examples', 'README.md').map((path) => [
     path,
-    `examples/${posix.basename(dirname(path))}.md`,
+    path === 'examples/README.md' ? 'examples/index.md' : `examples/${posix.basename(dirname(path))}.md`,
   ]),
   ...filesUnder('docs', '.md', '.svg', '.png').map((path) => [
     path,

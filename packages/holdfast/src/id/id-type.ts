@@ -23,9 +23,20 @@ export type IdTypeOptions = v.InferInput<typeof IdTypeOptions>
  */
 export interface IdType<Prefix extends string> extends StandardSchemaV1<unknown, TypedId<Prefix>> {
   readonly prefix: Prefix
-  /** @throws CONFIG_INVALID when `id` is not an unsigned 64-bit integer */
+  /**
+   * Returns the prefix, an underscore and the digits of `id`.
+   * @throws CONFIG_INVALID when `id` is not an unsigned 64-bit integer
+   */
   encode(id: bigint): TypedId<Prefix>
-  /** @throws PAYLOAD_INVALID if the prefix, the format or the check digit is wrong */
+  /**
+   * The inverse of `encode`. Returns the unsigned 64-bit integer of an id, such as one from a URL.
+   * @throws PAYLOAD_INVALID if the prefix, the format or the check digit is wrong
+   * @example
+   * ```ts
+   * const OrderId = defineIdType('ORD')
+   * OrderId.decode(OrderId.encode(42n)) // 42n
+   * ```
+   */
   decode(text: string): bigint
   /** Validates the text and returns its canonical form. @throws PAYLOAD_INVALID */
   parse(text: string): TypedId<Prefix>

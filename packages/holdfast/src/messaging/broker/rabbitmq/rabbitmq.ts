@@ -97,12 +97,11 @@ export interface RabbitMqBroker extends Broker {
 
 /**
  * Creates a broker for RabbitMQ. A topic is an exchange, and a group reads a queue. It uses the application's
- * `Connection` from
- * `rabbitmq-client`, which `close` leaves open.
+ * `Connection` from `rabbitmq-client`, which `close` leaves open.
  *
- * Guarantee: see `Broker`. `stored` means that a majority of each queue's replicas has confirmed the message.
- * RabbitMQ does not check leases, so `publisher` is not used. Even with `from: 'earliest'`, a group receives
- * only messages published after its declaration.
+ * A message leaves the outbox only after a majority of each queue's replicas has confirmed it. RabbitMQ cannot reject a
+ * relay that has lost its lease, so a message may arrive twice, and consumers drop the duplicate. Even with
+ * `from: 'earliest'`, a group receives only messages published after its declaration.
  * @throws CONFIG_INVALID for invalid options
  * @example
  * ```ts
