@@ -268,7 +268,11 @@ export function defineProgram({ own, other, both, isDown }: World) {
           basis,
           false,
         )
-        beliefs.push(await transaction(subject, (tx) => write(tx, id, entry).then(() => entry)))
+        // The job believes in the write that it has asked for, whatever result it gets.
+        beliefs.push({
+          ...(await transaction(subject, (tx) => write(tx, id, entry).then(() => entry))),
+          subject,
+        })
       }
       if (attempt === 1) throw new Error('once')
       if (isDown(rootOf(id), JOB.name)) await failInHoldfast()
