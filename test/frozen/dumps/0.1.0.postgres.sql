@@ -373,6 +373,8 @@ end $$;
 CREATE FUNCTION holdfast.holdfast_saga_lock_limits(saga_name text, lock_id bigint) RETURNS text[]
     LANGUAGE plpgsql
     AS $$
+declare
+  keys text[];
 begin
   if current_setting('transaction_isolation') <> 'read committed' then
     return null;
@@ -382,10 +384,14 @@ begin
   exception when lock_not_available then
     return null;
   end;
-  return array(
+  keys := array(
     select coalesce(saga_key, '') from "holdfast"."holdfast_saga" where state = 'running' and name = saga_name
     union all select coalesce(saga_key, '') from "holdfast"."holdfast_saga" where held_epoch is not null and phase <> 'forward' and name = saga_name
   );
+  if (select saga_key is not null from "holdfast"."holdfast_saga" where name = saga_name and poll_at_ms = 0 and poll_at_ms is not null and urgency >= 0 limit 1) then
+    return null;
+  end if;
+  return keys;
 end $$;
 CREATE FUNCTION holdfast.holdfast_start(name text, input json, id text DEFAULT NULL::text, delay_ms bigint DEFAULT NULL::bigint, priority integer DEFAULT NULL::integer, timeout_ms bigint DEFAULT NULL::bigint, due_at timestamp with time zone DEFAULT NULL::timestamp with time zone) RETURNS text
     LANGUAGE sql
@@ -890,239 +896,238 @@ INSERT INTO holdfast.holdfast_consumer VALUES
 	('tickets', 'kitchen', 'kitchen', 0, NULL, NULL),
 	('replies', 'sagas', 'sagas', 0, NULL, NULL);
 INSERT INTO holdfast.holdfast_dead_letter VALUES
-	('34529f50-675e-459d-80fa-e8d5d1c3262a', 'inbox/billing', 7, 1, 0, NULL, 0, 1798581059702, 1798581059049, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+	('b7a46f99-385f-44f9-9e26-5a91a2f280e0', 'inbox/billing', 7, 1, 0, NULL, 0, 1798581924774, 1798581924191, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 INSERT INTO holdfast.holdfast_fence VALUES
-	('import', 1798581060435000, 'host:1213:8:45a7188c-7950/1');
+	('import', 1798581925550000, 'host:15001:8:f240fc13-41d5/1');
 INSERT INTO holdfast.holdfast_heartbeat VALUES
-	('f82038c5-6f29-460c-9d18-8ac211d1b18d', 1, 1798581068594, 10000),
-	('484fc10f-8b5c-41b4-b532-8ce885fe261c', 3, 1798581069261, 10000),
-	('8b58c63a-0f6d-4a08-acc1-cb66dee90684', 4, 1798581070518, 10000);
+	('d526b194-9901-474b-8f77-9a6c7f7df01b', 1, 1798581933429, 10000),
+	('75f93da3-9c4e-46bc-ae2b-2765c5b62d98', 2, 1798581934443, 10000),
+	('103ef4bf-3dee-4f4b-baa8-16de4db8382d', 4, 1798581935662, 10000);
 INSERT INTO holdfast.holdfast_history VALUES
-	(1798581000000, '', 0, 0, 0),
-	(1798581060000, '', 4, 5, 956),
-	(1798581060000, 'inbox/billing/orders', 1, 2, 956),
-	(1798581060000, 'inbox/kitchen/tickets', 2, 0, 0),
-	(1798581060000, 'inbox/mail/orders', 0, 0, 956),
-	(1798581060000, 'saga/checkout', 1, 3, 0);
+	(1798581900000, '', 4, 5, 885),
+	(1798581900000, 'inbox/billing/orders', 1, 2, 885),
+	(1798581900000, 'inbox/kitchen/tickets', 2, 0, 0),
+	(1798581900000, 'inbox/mail/orders', 0, 0, 885),
+	(1798581900000, 'saga/checkout', 1, 3, 0);
 INSERT INTO holdfast.holdfast_id_counter VALUES
 	('ids', 1, 4096);
 INSERT INTO holdfast.holdfast_idempotency_record VALUES
-	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798581059025, 315360000000),
-	('inbox/billing', 'handled', 'orders', 1, NULL, 1798581059614, 315360000000),
-	('inbox/billing', 'dead', 'orders', 1, NULL, 1798581059680, 315360000000),
-	('inbox/kitchen', 'asking~t1jgtw2ed/cook:do', 'tickets', 1, NULL, 1798581059776, 604800000),
-	('inbox/kitchen', 'cancelled~1fzn1vgz2s/cook:do', 'tickets', 1, NULL, 1798581059777, 604800000),
-	('participant/messages', 'cancelled~1fzn1vgz2s', '', 0, NULL, 1798581059787, 315360000000),
-	('participant/messages', 'cancelled~1fzn1vgz2s', 'cook/do', 0, NULL, 1798581059787, 315360000000),
-	('participant/messages', 'asking~t1jgtw2ed', '', 0, NULL, 1798581059794, 315360000000),
-	('participant/messages', 'asking~t1jgtw2ed', 'cook/do', 0, NULL, 1798581059794, 315360000000);
+	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798581924173, 315360000000),
+	('inbox/billing', 'handled', 'orders', 1, NULL, 1798581924676, 315360000000),
+	('inbox/billing', 'dead', 'orders', 1, NULL, 1798581924768, 315360000000),
+	('inbox/kitchen', 'asking~19f5up9mxp/cook:do', 'tickets', 1, NULL, 1798581924905, 604800000),
+	('inbox/kitchen', 'cancelled~1c24phm3x1/cook:do', 'tickets', 1, NULL, 1798581924905, 604800000),
+	('participant/messages', 'asking~19f5up9mxp', '', 0, NULL, 1798581924917, 315360000000),
+	('participant/messages', 'asking~19f5up9mxp', 'cook/do', 0, NULL, 1798581924917, 315360000000),
+	('participant/messages', 'cancelled~1c24phm3x1', '', 0, NULL, 1798581924923, 315360000000),
+	('participant/messages', 'cancelled~1c24phm3x1', 'cook/do', 0, NULL, 1798581924923, 315360000000);
 INSERT INTO holdfast.holdfast_inbox_parked VALUES
-	('inbox/billing', 'orders', 1, 'key parked', 1798581059334001, 2, 1798581059208, 1798647093778, '1798581059060', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
-	('inbox/billing', 'orders', 1, 'key parked', 1798581059334002, 1, 1798581059208, 1798581059720, '1798581059063', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
+	('inbox/billing', 'orders', 1, 'key parked', 1798581924499001, 2, 1798581924422, 1798661301281, '1798581924196', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
+	('inbox/billing', 'orders', 1, 'key parked', 1798581924499002, 1, 1798581924422, 1798581924760, '1798581924198', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
 INSERT INTO holdfast.holdfast_inbox_session VALUES
-	('inbox/billing/orders', 0, 'host:1213:11:45a7188c-7950'),
-	('inbox/billing/orders', 2, 'host:1213:11:45a7188c-7950'),
-	('inbox/billing/orders', 3, 'host:1213:11:45a7188c-7950'),
-	('inbox/billing/orders', 1, 'host:1213:11:45a7188c-7950'),
-	('inbox/billing/orders', 6, 'host:1213:11:45a7188c-7950'),
-	('inbox/billing/orders', 7, 'host:1213:11:45a7188c-7950'),
-	('inbox/billing/orders', 5, 'host:1213:11:45a7188c-7950'),
-	('inbox/billing/orders', 4, 'host:1213:11:45a7188c-7950'),
-	('inbox/kitchen/tickets', 5, 'host:1213:12:45a7188c-7950'),
-	('inbox/kitchen/tickets', 2, 'host:1213:12:45a7188c-7950'),
-	('inbox/kitchen/tickets', 3, 'host:1213:12:45a7188c-7950'),
-	('inbox/kitchen/tickets', 1, 'host:1213:12:45a7188c-7950'),
-	('inbox/kitchen/tickets', 6, 'host:1213:12:45a7188c-7950'),
-	('inbox/kitchen/tickets', 4, 'host:1213:12:45a7188c-7950'),
-	('inbox/kitchen/tickets', 0, 'host:1213:12:45a7188c-7950'),
-	('inbox/kitchen/tickets', 7, 'host:1213:12:45a7188c-7950'),
-	('inbox/sagas/replies', 1, 'host:1213:13:45a7188c-7950'),
-	('inbox/sagas/replies', 4, 'host:1213:13:45a7188c-7950'),
-	('inbox/sagas/replies', 3, 'host:1213:13:45a7188c-7950'),
-	('inbox/sagas/replies', 6, 'host:1213:13:45a7188c-7950'),
-	('inbox/sagas/replies', 0, 'host:1213:13:45a7188c-7950'),
-	('inbox/sagas/replies', 7, 'host:1213:13:45a7188c-7950'),
-	('inbox/sagas/replies', 5, 'host:1213:13:45a7188c-7950'),
-	('inbox/sagas/replies', 2, 'host:1213:13:45a7188c-7950');
+	('inbox/sagas/replies', 1, 'host:15001:13:f240fc13-41d5'),
+	('inbox/sagas/replies', 0, 'host:15001:13:f240fc13-41d5'),
+	('inbox/sagas/replies', 2, 'host:15001:13:f240fc13-41d5'),
+	('inbox/sagas/replies', 4, 'host:15001:13:f240fc13-41d5'),
+	('inbox/sagas/replies', 5, 'host:15001:13:f240fc13-41d5'),
+	('inbox/sagas/replies', 3, 'host:15001:13:f240fc13-41d5'),
+	('inbox/sagas/replies', 7, 'host:15001:13:f240fc13-41d5'),
+	('inbox/billing/orders', 3, 'host:15001:11:f240fc13-41d5'),
+	('inbox/sagas/replies', 6, 'host:15001:13:f240fc13-41d5'),
+	('inbox/billing/orders', 4, 'host:15001:11:f240fc13-41d5'),
+	('inbox/billing/orders', 0, 'host:15001:11:f240fc13-41d5'),
+	('inbox/billing/orders', 2, 'host:15001:11:f240fc13-41d5'),
+	('inbox/billing/orders', 5, 'host:15001:11:f240fc13-41d5'),
+	('inbox/billing/orders', 7, 'host:15001:11:f240fc13-41d5'),
+	('inbox/billing/orders', 1, 'host:15001:11:f240fc13-41d5'),
+	('inbox/billing/orders', 6, 'host:15001:11:f240fc13-41d5'),
+	('inbox/kitchen/tickets', 0, 'host:15001:12:f240fc13-41d5'),
+	('inbox/kitchen/tickets', 2, 'host:15001:12:f240fc13-41d5'),
+	('inbox/kitchen/tickets', 4, 'host:15001:12:f240fc13-41d5'),
+	('inbox/kitchen/tickets', 1, 'host:15001:12:f240fc13-41d5'),
+	('inbox/kitchen/tickets', 3, 'host:15001:12:f240fc13-41d5'),
+	('inbox/kitchen/tickets', 5, 'host:15001:12:f240fc13-41d5'),
+	('inbox/kitchen/tickets', 7, 'host:15001:12:f240fc13-41d5'),
+	('inbox/kitchen/tickets', 6, 'host:15001:12:f240fc13-41d5');
 INSERT INTO holdfast.holdfast_lease VALUES
-	('drained', 'inbox/mail/orders', 'drain', 1, 1798581058969, 600000, NULL),
-	('drained', 'outbox/default', 'drain', 1, 1798581058969, 600000, NULL),
-	('inbox/mail/orders', '0', 'host:1213:2:45a7188c-7950', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '1', 'host:1213:2:45a7188c-7950', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '2', 'host:1213:2:45a7188c-7950', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '3', 'host:1213:2:45a7188c-7950', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '4', 'host:1213:2:45a7188c-7950', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '5', 'host:1213:2:45a7188c-7950', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '6', 'host:1213:2:45a7188c-7950', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '7', 'host:1213:2:45a7188c-7950', 1, 0, 10000, NULL),
-	('inbox/billing/orders', '0', 'host:1213:11:45a7188c-7950', 2, 1798581070534, 10000, NULL),
-	('inbox/billing/orders', '1', 'host:1213:11:45a7188c-7950', 2, 1798581070534, 10000, NULL),
-	('inbox/billing/orders', '2', 'host:1213:11:45a7188c-7950', 2, 1798581070534, 10000, NULL),
-	('inbox/billing/orders', '3', 'host:1213:11:45a7188c-7950', 2, 1798581070534, 10000, NULL),
-	('inbox/billing/orders', '4', 'host:1213:11:45a7188c-7950', 2, 1798581070534, 10000, NULL),
-	('inbox/billing/orders', '5', 'host:1213:11:45a7188c-7950', 2, 1798581070534, 10000, NULL),
-	('inbox/billing/orders', '6', 'host:1213:11:45a7188c-7950', 2, 1798581070534, 10000, NULL),
-	('inbox/billing/orders', '7', 'host:1213:11:45a7188c-7950', 2, 1798581070534, 10000, NULL),
-	('inbox/sagas/replies/members', 'host:1213:13:45a7188c-7950', 'host:1213:13:45a7188c-7950', 1, 1798581070559, 10000, NULL),
-	('inbox/sagas/replies', '0', 'host:1213:13:45a7188c-7950', 2, 1798581070614, 10000, NULL),
-	('inbox/sagas/replies', '1', 'host:1213:13:45a7188c-7950', 2, 1798581070614, 10000, NULL),
-	('inbox/sagas/replies', '2', 'host:1213:13:45a7188c-7950', 2, 1798581070614, 10000, NULL),
-	('inbox/sagas/replies', '3', 'host:1213:13:45a7188c-7950', 2, 1798581070614, 10000, NULL),
-	('inbox/sagas/replies', '4', 'host:1213:13:45a7188c-7950', 2, 1798581070614, 10000, NULL),
-	('inbox/sagas/replies', '5', 'host:1213:13:45a7188c-7950', 2, 1798581070614, 10000, NULL),
-	('inbox/sagas/replies', '6', 'host:1213:13:45a7188c-7950', 2, 1798581070614, 10000, NULL),
-	('inbox/sagas/replies', '7', 'host:1213:13:45a7188c-7950', 2, 1798581070614, 10000, NULL),
-	('inbox/kitchen/tickets', '0', 'host:1213:12:45a7188c-7950', 2, 1798581070590, 10000, NULL),
-	('inbox/kitchen/tickets', '1', 'host:1213:12:45a7188c-7950', 2, 1798581070590, 10000, NULL),
-	('inbox/kitchen/tickets', '2', 'host:1213:12:45a7188c-7950', 2, 1798581070590, 10000, NULL),
-	('inbox/kitchen/tickets', '3', 'host:1213:12:45a7188c-7950', 2, 1798581070590, 10000, NULL),
-	('inbox/kitchen/tickets', '4', 'host:1213:12:45a7188c-7950', 2, 1798581070590, 10000, NULL),
-	('inbox/kitchen/tickets', '5', 'host:1213:12:45a7188c-7950', 2, 1798581070590, 10000, NULL),
-	('inbox/kitchen/tickets', '6', 'host:1213:12:45a7188c-7950', 2, 1798581070590, 10000, NULL),
-	('inbox/kitchen/tickets', '7', 'host:1213:12:45a7188c-7950', 2, 1798581070590, 10000, NULL),
-	('drained', 'inbox/billing/orders', 'drain', 1, 1798581060173, 600000, NULL),
-	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798581060173, 600000, NULL),
-	('drained', 'inbox/sagas/replies', 'drain', 1, 1798581060173, 600000, NULL),
-	('drained', 'saga/checkout', 'drain', 1, 1798581060173, 600000, NULL),
-	('drained', 'saga/child', 'drain', 1, 1798581060173, 600000, NULL),
-	('drained', 'saga/index', 'drain', 1, 1798581060173, 600000, NULL),
-	('drained', 'saga/report', 'drain', 1, 1798581060173, 600000, NULL),
-	('drained', 'schedule/report', 'drain', 1, 1798581060173, 600000, NULL),
-	('saga-runners/members', 'host:1213:9:45a7188c-7950', 'host:1213:9:45a7188c-7950', 1, 1798581070522, 10000, '8b58c63a-0f6d-4a08-acc1-cb66dee90684'),
-	('inbox/kitchen/tickets/members', 'host:1213:12:45a7188c-7950', 'host:1213:12:45a7188c-7950', 1, 1798581070522, 10000, NULL),
-	('outbox/default/members', 'host:1213:10:45a7188c-7950', 'host:1213:10:45a7188c-7950', 1, 1798581070507, 10000, NULL),
-	('inbox/billing/orders/members', 'host:1213:11:45a7188c-7950', 'host:1213:11:45a7188c-7950', 1, 1798581070510, 10000, NULL),
-	('outbox/default', 'mover', 'host:1213:10:45a7188c-7950', 1, 1798581070519, 10000, NULL);
+	('drained', 'inbox/mail/orders', 'drain', 1, 1798581924092, 600000, NULL),
+	('drained', 'outbox/default', 'drain', 1, 1798581924092, 600000, NULL),
+	('inbox/mail/orders', '7', 'host:15001:2:f240fc13-41d5', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '0', 'host:15001:2:f240fc13-41d5', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '1', 'host:15001:2:f240fc13-41d5', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '2', 'host:15001:2:f240fc13-41d5', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '4', 'host:15001:2:f240fc13-41d5', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '5', 'host:15001:2:f240fc13-41d5', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '6', 'host:15001:2:f240fc13-41d5', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '3', 'host:15001:2:f240fc13-41d5', 1, 0, 10000, NULL),
+	('inbox/billing/orders/members', 'host:15001:11:f240fc13-41d5', 'host:15001:11:f240fc13-41d5', 1, 1798581935652, 10000, NULL),
+	('saga-runners/members', 'host:15001:9:f240fc13-41d5', 'host:15001:9:f240fc13-41d5', 1, 1798581935662, 10000, '103ef4bf-3dee-4f4b-baa8-16de4db8382d'),
+	('inbox/kitchen/tickets/members', 'host:15001:12:f240fc13-41d5', 'host:15001:12:f240fc13-41d5', 1, 1798581935662, 10000, NULL),
+	('inbox/billing/orders', '0', 'host:15001:11:f240fc13-41d5', 2, 1798581935684, 10000, NULL),
+	('inbox/billing/orders', '1', 'host:15001:11:f240fc13-41d5', 2, 1798581935684, 10000, NULL),
+	('inbox/billing/orders', '2', 'host:15001:11:f240fc13-41d5', 2, 1798581935684, 10000, NULL),
+	('inbox/billing/orders', '3', 'host:15001:11:f240fc13-41d5', 2, 1798581935684, 10000, NULL),
+	('inbox/billing/orders', '4', 'host:15001:11:f240fc13-41d5', 2, 1798581935684, 10000, NULL),
+	('inbox/billing/orders', '5', 'host:15001:11:f240fc13-41d5', 2, 1798581935684, 10000, NULL),
+	('inbox/billing/orders', '6', 'host:15001:11:f240fc13-41d5', 2, 1798581935684, 10000, NULL),
+	('inbox/billing/orders', '7', 'host:15001:11:f240fc13-41d5', 2, 1798581935684, 10000, NULL),
+	('inbox/sagas/replies', '0', 'host:15001:13:f240fc13-41d5', 2, 1798581935685, 10000, NULL),
+	('inbox/sagas/replies', '1', 'host:15001:13:f240fc13-41d5', 2, 1798581935685, 10000, NULL),
+	('inbox/sagas/replies', '2', 'host:15001:13:f240fc13-41d5', 2, 1798581935685, 10000, NULL),
+	('drained', 'inbox/billing/orders', 'drain', 1, 1798581925314, 600000, NULL),
+	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798581925315, 600000, NULL),
+	('drained', 'inbox/sagas/replies', 'drain', 1, 1798581925315, 600000, NULL),
+	('drained', 'saga/checkout', 'drain', 1, 1798581925315, 600000, NULL),
+	('drained', 'saga/child', 'drain', 1, 1798581925315, 600000, NULL),
+	('drained', 'saga/index', 'drain', 1, 1798581925315, 600000, NULL),
+	('drained', 'saga/report', 'drain', 1, 1798581925315, 600000, NULL),
+	('drained', 'schedule/report', 'drain', 1, 1798581925315, 600000, NULL),
+	('inbox/sagas/replies', '3', 'host:15001:13:f240fc13-41d5', 2, 1798581935685, 10000, NULL),
+	('inbox/sagas/replies', '4', 'host:15001:13:f240fc13-41d5', 2, 1798581935685, 10000, NULL),
+	('inbox/sagas/replies', '5', 'host:15001:13:f240fc13-41d5', 2, 1798581935685, 10000, NULL),
+	('inbox/sagas/replies', '6', 'host:15001:13:f240fc13-41d5', 2, 1798581935685, 10000, NULL),
+	('inbox/sagas/replies', '7', 'host:15001:13:f240fc13-41d5', 2, 1798581935685, 10000, NULL),
+	('outbox/default/members', 'host:15001:10:f240fc13-41d5', 'host:15001:10:f240fc13-41d5', 1, 1798581935631, 10000, NULL),
+	('outbox/default', 'mover', 'host:15001:10:f240fc13-41d5', 1, 1798581935652, 10000, NULL),
+	('inbox/sagas/replies/members', 'host:15001:13:f240fc13-41d5', 'host:15001:13:f240fc13-41d5', 1, 1798581935678, 10000, NULL),
+	('inbox/kitchen/tickets', '0', 'host:15001:12:f240fc13-41d5', 2, 1798581935690, 10000, NULL),
+	('inbox/kitchen/tickets', '1', 'host:15001:12:f240fc13-41d5', 2, 1798581935690, 10000, NULL),
+	('inbox/kitchen/tickets', '2', 'host:15001:12:f240fc13-41d5', 2, 1798581935690, 10000, NULL),
+	('inbox/kitchen/tickets', '3', 'host:15001:12:f240fc13-41d5', 2, 1798581935690, 10000, NULL),
+	('inbox/kitchen/tickets', '4', 'host:15001:12:f240fc13-41d5', 2, 1798581935690, 10000, NULL),
+	('inbox/kitchen/tickets', '5', 'host:15001:12:f240fc13-41d5', 2, 1798581935690, 10000, NULL),
+	('inbox/kitchen/tickets', '6', 'host:15001:12:f240fc13-41d5', 2, 1798581935690, 10000, NULL),
+	('inbox/kitchen/tickets', '7', 'host:15001:12:f240fc13-41d5', 2, 1798581935690, 10000, NULL);
 INSERT INTO holdfast.holdfast_lock VALUES
-	('import', 1798581060435000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:1213:8:45a7188c-7950/1", "leftMs": 5000}]', 1798581060435, 499606);
+	('import', 1798581925550000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:15001:8:f240fc13-41d5/1", "leftMs": 5000}]', 1798581925550, 499607);
 INSERT INTO holdfast.holdfast_outbox VALUES
-	('replica', 6, 0, 7, 1798581060723, NULL, '9e322c1d-470d-4fda-b1c7-986489eb4608', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2c3c90461-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798581060705001]],"alive":[["berlin",1798581060705001,{"at":"01a2c3c90461-0000-berlin","value":"soup"}]]}}', NULL),
-	('default', 9, 1, 8, 1798581060729, NULL, '4e16b2b2-9318-4ca6-abf8-e45b1078b604', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
+	('replica', 6, 0, 7, 1798581925869, NULL, '4572a4c7-2fac-485b-9227-32e624d8b570', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2c3d637d2-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798581925843001]],"alive":[["berlin",1798581925843001,{"at":"01a2c3d637d2-0000-berlin","value":"soup"}]]}}', NULL),
+	('default', 9, 1, 8, 1798581925871, NULL, 'ef02cd87-0902-4e50-9880-eddf8d37a1b7', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_outbox_floor VALUES
-	('default', 2, '1798581058.06149 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
+	('default', 2, '1798581922.66353 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
 INSERT INTO holdfast.holdfast_outbox_later VALUES
-	(1, 'default', 13, 1798667459066, 1798581059067, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
+	(1, 'default', 13, 1798668324201, 1798581924201, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_queue_group VALUES
-	(48311866840140, 'orders', 'mail', 8),
-	(74584731973707, 'orders', 'billing', 8),
-	(113932198160894, 'replies', 'sagas', 8),
-	(34198973690728, 'tickets', 'kitchen', 8);
+	(42077644738756, 'orders', 'mail', 8),
+	(50970999170803, 'orders', 'billing', 8),
+	(84943229160362, 'replies', 'sagas', 8),
+	(22288313758108, 'tickets', 'kitchen', 8);
 INSERT INTO holdfast.holdfast_queue_head VALUES
 	(1, 6, NULL);
 INSERT INTO holdfast.holdfast_queue_message VALUES
-	(0, 1798581059039, 1798581059208, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
-	(1, 1798581059049, 1798581059208, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
-	(2, 1798581059060, 1798581059208, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
-	(3, 1798581059063, 1798581059208, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
-	(4, 1798581059732, 1798581059743, 15, 0, 'tickets', 'cancelled~1fzn1vgz2s/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1fzn1vgz2s","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
-	(5, 1798581059734, 1798581059743, 11, 0, 'tickets', 'asking~t1jgtw2ed/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~t1jgtw2ed","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+	(0, 1798581924184, 1798581924422, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
+	(1, 1798581924191, 1798581924422, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
+	(2, 1798581924196, 1798581924422, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
+	(3, 1798581924198, 1798581924422, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
+	(4, 1798581924863, 1798581924878, 11, 0, 'tickets', 'asking~19f5up9mxp/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~19f5up9mxp","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
+	(5, 1798581924863, 1798581924878, 15, 0, 'tickets', 'cancelled~1c24phm3x1/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1c24phm3x1","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 INSERT INTO holdfast.holdfast_queue_pending VALUES
-	(48311866840140, 0, 1798581059208, 5),
-	(48311866840140, 1, 1798581059208, 7),
-	(48311866840140, 2, 1798581059208, 1),
-	(48311866840140, 3, 1798581059208, 1);
+	(42077644738756, 0, 1798581924422, 5),
+	(42077644738756, 1, 1798581924422, 7),
+	(42077644738756, 2, 1798581924422, 1),
+	(42077644738756, 3, 1798581924422, 1);
 INSERT INTO holdfast.holdfast_queue_topic VALUES
 	('orders', 0, 0),
 	('replies', 0, 0),
 	('tickets', 0, 0);
 INSERT INTO holdfast.holdfast_replica_change VALUES
-	(301, 1, 698318100529);
+	(301, 1, 390903311610);
 INSERT INTO holdfast.holdfast_replica_member VALUES
 	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_replica_record VALUES
-	('cart', 'ada', '[["berlin",1798581060705001]]', '[["berlin",1798581060705001,{"at":"01a2c3c90461-0000-berlin","value":"soup"}]]', 0, 20686664205384, 237093318072369, 1798581060709, 0);
+	('cart', 'ada', '[["berlin",1798581925843001]]', '[["berlin",1798581925843001,{"at":"01a2c3d637d2-0000-berlin","value":"soup"}]]', 0, 20686664205384, 136730345155834, 1798581925845, 0);
 INSERT INTO holdfast.holdfast_saga VALUES
-	(198867726752230, 1798581059108, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798667459108, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(28621029600252, 1798581059115, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, 'e8a0b9ea-9faa-4bbe-80c9-254c17919e59', 'index', NULL, NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798667459125, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(3710776394552, 1798581059083, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798581059660, 1798581059455, 1, 'host:1213:3:45a7188c-7950', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(81882799227139, 1798581059081, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798581059722, 1798581059454, 1, 'host:1213:3:45a7188c-7950', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(265783286953959, 1798581059077, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798667459667, 1798581059688, 1798581059454, 1, 'host:1213:3:45a7188c-7950', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(182208022495929, 1798581059072, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798581059454, 1, 'host:1213:3:45a7188c-7950', NULL, 1798581059729, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(146669530343572, 1798581059095, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798581059730, 1798581059453, 1, 'host:1213:3:45a7188c-7950', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(93949412492045, 1798581059099, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798660235448, 1798581059722, 1798581059454, 1, 'host:1213:3:45a7188c-7950', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(81932928008485, 1798581059088, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798581059722, 1798581059448, 1, 'host:1213:3:45a7188c-7950', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(118292806533609, 1798581059086, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798581059722, 1798581059454, 1, 'host:1213:3:45a7188c-7950', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(55551293596713, 1798581059104, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798581059455, 1, 'host:1213:3:45a7188c-7950', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
-	(227009862696372, 1798581059676, NULL, 81882799227139, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798667459761, 1798581059763, 1798581059752, 1, 'host:1213:3:45a7188c-7950', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(40155331686981, 1798581059102, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798656195974, 1798581059784, 1798581059454, 1, 'host:1213:3:45a7188c-7950', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
-	(13992120058074, 1798581060679, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798581060679, NULL, 1798581060679, 1, 'host:1213:9:45a7188c-7950', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(134633266759673, 1798581060713, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798581060713, NULL, 1798581060713, 1, 'host:1213:9:45a7188c-7950', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
+	(232485719942394, 1798581924248, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798668324248, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(27283025542340, 1798581924257, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, '63e12b3e-99f9-4d0a-b130-b497b8c90bd3', 'index', NULL, NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798668324266, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(273322045871631, 1798581924216, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798668324795, 1798581924801, 1798581924680, 1, 'host:15001:3:f240fc13-41d5', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(157169616351315, 1798581924222, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798581924823, 1798581924680, 1, 'host:15001:3:f240fc13-41d5', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(33170061745384, 1798581924229, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798581924823, 1798581924658, 1, 'host:15001:3:f240fc13-41d5', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(128138148633949, 1798581924232, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798581924850, 1798581924657, 1, 'host:15001:3:f240fc13-41d5', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(135580252254805, 1798581924234, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798581924850, 1798581924658, 1, 'host:15001:3:f240fc13-41d5', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(89271143777661, 1798581924208, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798581924658, 1, 'host:15001:3:f240fc13-41d5', NULL, 1798581924852, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(69851228301614, 1798581924243, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798637532078, 1798581924879, 1798581924658, 1, 'host:15001:3:f240fc13-41d5', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
+	(241984491568942, 1798581924219, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798581924910, 1798581924658, 1, 'host:15001:3:f240fc13-41d5', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(66124107232513, 1798581924241, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798632666615, 1798581924854, 1798581924658, 1, 'host:15001:3:f240fc13-41d5', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(20464487122363, 1798581924246, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798581924680, 1, 'host:15001:3:f240fc13-41d5', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
+	(5197252520098, 1798581924881, NULL, 241984491568942, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798668324935, 1798581924939, 1798581924931, 1, 'host:15001:3:f240fc13-41d5', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(224701444046814, 1798581925814, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798581925814, NULL, 1798581925814, 1, 'host:15001:9:f240fc13-41d5', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(96517794343108, 1798581925849, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798581925849, NULL, 1798581925849, 1, 'host:15001:9:f240fc13-41d5', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
 INSERT INTO holdfast.holdfast_saga_call VALUES
-	(3710776394552, 1798581059494, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581059573, NULL),
-	(81882799227139, 1798581059494, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581059561, NULL),
-	(182208022495929, 1798581059493, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581059554, NULL),
-	(265783286953959, 1798581059494, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581059570, NULL),
-	(81932928008485, 1798581059494, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581059635, NULL),
-	(93949412492045, 1798581059494, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581059637, NULL),
-	(3710776394552, 1798581059592, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581059641, NULL),
-	(118292806533609, 1798581059494, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581059632, NULL),
-	(146669530343572, 1798581059494, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581059636, NULL),
-	(81882799227139, 1798581059609, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581059665, NULL),
-	(182208022495929, 1798581059613, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581059665, NULL),
-	(265783286953959, 1798581059622, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581059665, NULL),
-	(81882799227139, 1798581059668, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(265783286953959, 1798581059668, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798667459667, 1798581059668, NULL),
-	(93949412492045, 1798581059660, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798581059711}', '[{"phase":"do","beganAtMs":1798581059702,"retryAtMs":1798660235448,"endedAtMs":1798581059708,"worker":"host:1213:3:45a7188c-7950","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798660235448, NULL, NULL),
-	(81932928008485, 1798581059658, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581059713, NULL),
-	(182208022495929, 1798581059668, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, NULL, 1798581059723, NULL),
-	(118292806533609, 1798581059670, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581059713, NULL),
-	(13992120058074, 1798581060680, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581060691, NULL),
-	(13992120058074, 1798581060694, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(40155331686981, 1798581059494, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798581059773}', '[{"phase":"compensate","beganAtMs":1798581059770,"retryAtMs":1798656195974,"endedAtMs":1798581059773,"worker":"host:1213:3:45a7188c-7950","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798656195974, 1798581059682, NULL),
-	(146669530343572, 1798581059687, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581059719, NULL),
-	(146669530343572, 1798581059720, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(227009862696372, 1798581059761, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798667459761, 1798581059761, NULL),
-	(55551293596713, 1798581059494, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798581059774}', '[{"phase":"compensate","beganAtMs":1798581059770,"endedAtMs":1798581059774,"worker":"host:1213:3:45a7188c-7950","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798581059692, NULL),
-	(81932928008485, 1798581059718, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(40155331686981, 1798581059690, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581059744, NULL),
-	(55551293596713, 1798581059699, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581059744, NULL),
-	(40155331686981, 1798581059745, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798581059745, NULL),
-	(55551293596713, 1798581059745, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798581059745, NULL);
+	(273322045871631, 1798581924708, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581924750, NULL),
+	(89271143777661, 1798581924708, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581924748, NULL),
+	(157169616351315, 1798581924708, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581924772, NULL),
+	(33170061745384, 1798581924708, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581924786, NULL),
+	(128138148633949, 1798581924708, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581924784, NULL),
+	(135580252254805, 1798581924708, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581924792, NULL),
+	(241984491568942, 1798581924708, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581924795, NULL),
+	(273322045871631, 1798581924758, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581924794, NULL),
+	(273322045871631, 1798581924795, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798668324795, 1798581924795, NULL),
+	(66124107232513, 1798581924708, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581924800, NULL),
+	(89271143777661, 1798581924770, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581924807, NULL),
+	(157169616351315, 1798581924781, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581924819, NULL),
+	(33170061745384, 1798581924791, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581924819, NULL),
+	(69851228301614, 1798581924708, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798581924874}', '[{"phase":"compensate","beganAtMs":1798581924867,"retryAtMs":1798637532078,"endedAtMs":1798581924873,"worker":"host:15001:3:f240fc13-41d5","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798637532078, 1798581924802, NULL),
+	(20464487122363, 1798581924708, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798581924900}', '[{"phase":"compensate","beganAtMs":1798581924899,"endedAtMs":1798581924900,"worker":"host:15001:3:f240fc13-41d5","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798581924813, NULL),
+	(89271143777661, 1798581924808, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, NULL, 1798581924839, NULL),
+	(128138148633949, 1798581924800, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581924828, NULL),
+	(135580252254805, 1798581924805, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581924828, NULL),
+	(69851228301614, 1798581924806, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581924828, NULL),
+	(128138148633949, 1798581924833, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(135580252254805, 1798581924833, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(69851228301614, 1798581924833, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798581924833, NULL),
+	(66124107232513, 1798581924813, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798581924844}', '[{"phase":"do","beganAtMs":1798581924842,"retryAtMs":1798632666615,"endedAtMs":1798581924843,"worker":"host:15001:3:f240fc13-41d5","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798632666615, NULL, NULL),
+	(241984491568942, 1798581924814, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581924846, NULL),
+	(20464487122363, 1798581924818, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581924846, NULL),
+	(241984491568942, 1798581924847, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(20464487122363, 1798581924847, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798581924847, NULL),
+	(224701444046814, 1798581925815, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581925822, NULL),
+	(224701444046814, 1798581925829, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(5197252520098, 1798581924935, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798668324935, 1798581924935, NULL);
 INSERT INTO holdfast.holdfast_saga_runner VALUES
 	('checkout', '', NULL, '{"concurrencyPerWorker":10}'),
 	('child', '', NULL, '{"concurrencyPerWorker":10}'),
 	('index', '', NULL, '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
 	('report', '', 'schedule', '{"concurrencyPerWorker":10}'),
-	('checkout', 'host:1213:9:45a7188c-7950', NULL, '{"concurrencyPerWorker":10}'),
-	('child', 'host:1213:9:45a7188c-7950', NULL, '{"concurrencyPerWorker":10}'),
-	('index', 'host:1213:9:45a7188c-7950', NULL, '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
-	('report', 'host:1213:9:45a7188c-7950', 'schedule', '{"concurrencyPerWorker":10}');
+	('checkout', 'host:15001:9:f240fc13-41d5', NULL, '{"concurrencyPerWorker":10}'),
+	('child', 'host:15001:9:f240fc13-41d5', NULL, '{"concurrencyPerWorker":10}'),
+	('index', 'host:15001:9:f240fc13-41d5', NULL, '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
+	('report', 'host:15001:9:f240fc13-41d5', 'schedule', '{"concurrencyPerWorker":10}');
 INSERT INTO holdfast.holdfast_saga_schedule VALUES
-	('report', 1798581059374, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:1213:9:45a7188c-7950","isFunction":true}]', NULL, NULL, 1798599600000, NULL, 1, NULL, NULL, NULL);
+	('report', 1798581924603, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:15001:9:f240fc13-41d5","isFunction":true}]', NULL, NULL, 1798599600000, NULL, 1, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_saga_signal VALUES
-	(1798581060715210, 'signalled', 118292806533609, 'checkout', 'approved', '3e80e28c-e632-4937-8963-33dd00cdef41', 'null', 1798581060715, NULL),
-	(1798581060718101, 'cancelled', 146669530343572, 'checkout', '/cancel', 'd5301ecd-a2dd-43d3-96ec-61629eb0e6a1', NULL, 1798581060718, NULL);
+	(1798581925857480, 'signalled', 33170061745384, 'checkout', 'approved', '1dc3cf0a-b3ec-4a73-bd20-7c4449bd5a9a', 'null', 1798581925857, NULL),
+	(1798581925866988, 'cancelled', 135580252254805, 'checkout', '/cancel', '4035a363-f0d2-41ce-9490-599fb7571dfe', NULL, 1798581925867, NULL);
 INSERT INTO holdfast.holdfast_schema VALUES
 	(1, 1, 1);
 INSERT INTO holdfast.holdfast_two_phase VALUES
-	('36c4473391815ac4cfebc40d', '828916369b9e379b', 'commit', '{"bank":"7724846820741948649/5"}', '599a0877-63bd-490a-8dfe-9639859aa57a', 1798581060312, 1798581060332, 1798581060364, NULL, 940, 315360000000),
-	('f6a844e38398448199bf1591', '828916369b9e379b', 'commit', '{"bank":"7724846820741948649/5"}', '599a0877-63bd-490a-8dfe-9639859aa57a', 1798581060400, 1798581060410, NULL, NULL, 944, 315360000000);
+	('8f454f9ca709c5b1155e14ac', '181d90aaa478ab78', 'commit', '{"bank":"7724850533274368694/5"}', '788ea651-0bf8-481f-a23e-1a6d157bab86', 1798581925452, 1798581925460, 1798581925489, NULL, 949, 315360000000),
+	('fe394240b1a429cc5b9d00c1', '181d90aaa478ab78', 'commit', '{"bank":"7724850533274368694/5"}', '788ea651-0bf8-481f-a23e-1a6d157bab86', 1798581925518, 1798581925523, NULL, NULL, 953, 315360000000);
 INSERT INTO holdfast.holdfast_two_phase_log VALUES
-	('default', '828916369b9e379b', '{"shop":"7724846820741948649/5 58061486 7724846820741948649/5 58061486","bank":"7724846820741948649/5 58061486 7724846820741948649/5 58061486"}', 0);
+	('default', '181d90aaa478ab78', '{"shop":"7724850533274368694/5 22663534 7724850533274368694/5 22663534","bank":"7724850533274368694/5 22663534 7724850533274368694/5 22663534"}', 0);
 INSERT INTO holdfast.holdfast_two_phase_receipt VALUES
-	('828916369b9e379b', 'bank', 1798581060312, '36c4473391815ac4cfebc40d');
+	('181d90aaa478ab78', 'bank', 1798581925452, '8f454f9ca709c5b1155e14ac');
 INSERT INTO public.effect VALUES
 	('request', ''),
+	('billing handled', ''),
 	('completed reserve', ''),
-	('parent reserve', ''),
 	('sleeping reserve', ''),
 	('waiting reserve', ''),
-	('signalled reserve', ''),
 	('asking reserve', ''),
+	('signalled reserve', ''),
 	('cancelled reserve', ''),
+	('parent reserve', ''),
 	('retrying reserve', ''),
-	('billing handled', ''),
 	('compensating reserve', ''),
 	('stuck reserve', ''),
 	('completed ship', ''),
-	('cancelled cook', '["replies","cancelled~1fzn1vgz2s","cook"]'),
-	('asking cook', '["replies","asking~t1jgtw2ed","cook"]'),
+	('asking cook', '["replies","asking~19f5up9mxp","cook"]'),
+	('cancelled cook', '["replies","cancelled~1c24phm3x1","cook"]'),
 	('transfer finished credit', ''),
 	('transfer finished debit', ''),
 	('transfer decided credit', ''),
 	('crashed reserve', ''),
-	('given', '{"key":"c4eaeb6c-341c-8bb6-9fb9-8cbb31258b14","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTgxMDYwNzA1MDAxXV0","id":"7825488622542424286","token":"1798581060435000"}');
-SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798581058077909, true);
+	('given', '{"key":"66bf5b4d-c66b-8f9f-92f5-da9f416b4dd4","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTgxOTI1ODQzMDAxXV0","id":"7825488622542424286","token":"1798581925550000"}');
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798581922679957, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_later_id_seq', 1, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_sequence_seq', 8, true);
 ALTER TABLE ONLY holdfast.holdfast_audit
@@ -1287,13 +1292,13 @@ CREATE INDEX holdfast_two_phase_finished ON holdfast.holdfast_two_phase USING bt
 CREATE INDEX holdfast_two_phase_open ON holdfast.holdfast_two_phase USING btree (log, begun_at_ms, id) WHERE (finished_at_ms IS NULL);
 CREATE TRIGGER holdfast_count AFTER INSERT OR DELETE OR UPDATE ON holdfast.holdfast_replica_record FOR EACH ROW EXECUTE FUNCTION holdfast.holdfast_replica_count();
 CREATE TRIGGER holdfast_count_all AFTER TRUNCATE ON holdfast.holdfast_replica_record FOR EACH STATEMENT EXECUTE FUNCTION holdfast.holdfast_replica_count();
-UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7724846820741948649/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
+UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7724850533274368694/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
 COMMIT;
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer decided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(828916369b9e379b,bank,1798581060400,f6a844e38398448199bf1591)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:828916369b9e379b:f6a844e38398448199bf1591:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(181d90aaa478ab78,bank,1798581925518,fe394240b1a429cc5b9d00c1)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:181d90aaa478ab78:fe394240b1a429cc5b9d00c1:bank';
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer undecided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(828916369b9e379b,bank,1798581060409,dc5647f5badd90d6224dab7d)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:828916369b9e379b:dc5647f5badd90d6224dab7d:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(181d90aaa478ab78,bank,1798581925523,074b4fd0b59053bc8e7aefce)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:181d90aaa478ab78:074b4fd0b59053bc8e7aefce:bank';

@@ -813,6 +813,8 @@ begin
 end $holdfast$;
 create function "holdfast_saga_lock_limits" (saga_name text, lock_id bigint) returns text[]
 language plpgsql as $holdfast$
+declare
+  keys text[];
 begin
   if current_setting('transaction_isolation') <> 'read committed' then
     return null;
@@ -822,10 +824,14 @@ begin
   exception when lock_not_available then
     return null;
   end;
-  return array(
+  keys := array(
     select coalesce(saga_key, '') from "holdfast_saga" where state = 'running' and name = saga_name
     union all select coalesce(saga_key, '') from "holdfast_saga" where held_epoch is not null and phase <> 'forward' and name = saga_name
   );
+  if (select saga_key is not null from "holdfast_saga" where name = saga_name and poll_at_ms = 0 and poll_at_ms is not null and urgency >= 0 limit 1) then
+    return null;
+  end if;
+  return keys;
 end $holdfast$;
 create table "holdfast_saga_request" (
   number bigint not null default (date_part('epoch', clock_timestamp()) * 1000000)::bigint,
