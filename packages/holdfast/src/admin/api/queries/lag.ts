@@ -222,14 +222,19 @@ async function ofSagas(reader: BoundedReader): Promise<Lag[]> {
       sql`s.name = g.name and ${inIndex('held')} and ended_at_ms is null limit ${limit}`,
     )),
   ]
-  const failing = await findEarliest(
-    reader,
-    inState('retrying', 'running', 'queued', 'compensating'),
-    sql`case when s.epoch > 0 then (select min(case when c.attempts > 0 and c.failure is not null then cast(${failure} ->> 'sinceMs' as bigint)
-        when c.stage = ${STAGE.begun} and c.step = s.interrupted_step and ${inIndex('interrupted')} then c.began_at_ms end)
-      from ${calls}) end`,
-    oldest,
-  )
+  const failingSince = sql`(select min(case when c.attempts > 0 and c.failure is not null then cast(${failure} ->> 'sinceMs' as bigint)
+      when c.stage = ${STAGE.begun} and c.step = s.interrupted_step and ${inIndex('interrupted')} then c.began_at_ms end)
+    from ${calls})`
+  const failing = [
+    ...(await findEarliest(reader, inState('retrying', 'running', 'compensating'), failingSince, oldest)),
+    // Among queued sagas, only a woken one can have failed. The others may be a large backlog.
+    ...(await findEarliest(
+      reader,
+      inState('queued'),
+      failingSince,
+      sql`s.name = g.name and ${inIndex('poll')} and s.poll_at_ms = 0 limit ${limit}`,
+    )),
+  ]
   const longest = (sagas: WaitingSaga[]) =>
     new Map(sagas.sort((a, b) => b.sinceMs - a.sinceMs).map((saga) => [saga.name, saga])).values()
   const found = [...longest(failing), ...longest(waiting)].sort((a, b) => a.sinceMs - b.sinceMs)
