@@ -28,6 +28,7 @@ import { PrioritySemaphore } from '../../store/priority-semaphore.ts'
 import { SqliteEngine } from '../../store/sqlite/sqlite-engine.ts'
 import type { OwnScope } from '../../store/transaction/own-scope.ts'
 import type { AdapterOptions, BuiltInAdapter } from './adapter.ts'
+import { carryOnPool } from './idle-limit-carrier.ts'
 import { LibrarySession } from './library-session.ts'
 import { ServerLink } from './server-link.ts'
 
@@ -147,6 +148,7 @@ export class AdapterEngine<Tx> implements Engine {
     const permits = options.application ? this.#permits : this.#onlyConnection
     const leave = await permits?.enter(options.deadline, { urgent: options.urgent })
     const open = (options.application && this.#options.transaction) || this.#adapter.transaction
+    if (direct?.pool !== undefined) carryOnPool(direct.pool)
     return LibrarySession.begin(
       { adapter: this.#adapter, engine: this, server: direct?.server, open, leave },
       options,

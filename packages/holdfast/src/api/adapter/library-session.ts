@@ -35,11 +35,12 @@ import { returnsRows } from '../../store/sql/control.ts'
 import { translateSqliteError } from '../../store/sqlite/sqlite-errors.ts'
 import type { PreparedEnd, Row } from '../../store/store.ts'
 import { runAsCallbackOf } from '../../store/transaction/enclosing-scope.ts'
-import { setIdleLimit } from '../../store/transaction/idle-limit.ts'
+import { idleLimitColumn, setIdleLimit } from '../../store/transaction/idle-limit.ts'
 import { isRetriable } from '../../store/transaction/is-retriable.ts'
 import { LateUndo, lateUndoError } from '../../store/transaction/late-undo.ts'
 import type { OwnScope } from '../../store/transaction/own-scope.ts'
 import type { Adapter, BuiltInAdapter, OpenTransaction } from './adapter.ts'
+import { carryOnClient, isCarrier, type Opening, runAsOpening } from './idle-limit-carrier.ts'
 import { refuseEnds } from './refuse-ends.ts'
 import { type Identified, MARK, READ_MARK, type ServerLink } from './server-link.ts'
 import {
@@ -68,6 +69,7 @@ interface Opened<Tx> {
   readonly decision: { resolve(): void; reject(reason: unknown): void }
   /** Settles after the library's COMMIT or ROLLBACK. */
   readonly ended: Promise<unknown>
+  readonly opening: Opening
 }
 
 /** How the transaction was opened. */
@@ -152,11 +154,23 @@ export class LibrarySession<Tx> implements Session {
     }
     const level = isolation === undefined ? '' : ` isolation level ${isolation.replace('-', ' ')}`
     if (level || readOnly) await this.#run(`set transaction${level}${readOnly ? ' read only' : ''}`)
-    // The library has sent BEGIN, so the limit costs a round trip. A request is spared that, because it holds no lease.
-    if (options.isSupervised && server !== undefined) await this.#run(setIdleLimit(options.idleLimitMs))
-    const client = server && (await inContext(() => adapter.clientOf?.(tx)))
-    this.#identified = await server?.identify(this, client as PgClientLike | undefined)
-    if (this.#mark === 'setting' && server === undefined) await this.#run(`select ${MARK}`)
+    const client = (await inContext(() => adapter.clientOf?.(tx))) as PgClientLike | undefined
+    const limitMs = this.#lacksIdleLimit(client, options) ? options.idleLimitMs : undefined
+    carryOnClient(client)
+    const settings = limitMs === undefined ? MARK : `${MARK}, ${idleLimitColumn(limitMs)}`
+    this.#identified = server?.recognize(client)
+    if (server !== undefined && this.#identified === undefined)
+      this.#identified = await server.identify(this, client, settings)
+    else if (server === undefined && this.#mark === 'setting') await this.#run(`select ${settings}`)
+    else if (limitMs !== undefined) await this.#run(setIdleLimit(limitMs))
+  }
+
+  /** True if the transaction is Holdfast's own, and its BEGIN has not carried the limit. */
+  #lacksIdleLimit(client: unknown, { isSupervised }: BeginOptions): boolean {
+    if (this.#adapter.database !== 'postgres' || this.#opened.opening.limited.has(client)) return false
+    // The option may have joined a transaction of the application. On a carrier it has, because there was no BEGIN.
+    // Otherwise that is unknown, and only a request can have an enclosing transaction.
+    return !this.#setup.mayBeJoined || (isSupervised && !isCarrier(client))
   }
 
   run(statement: Statement): Promise<StatementResult> {
@@ -367,29 +381,32 @@ export class LibrarySession<Tx> implements Session {
 
 function openTransaction<Tx>(
   { adapter, open, leave }: Opener<Tx>,
-  { timeoutMs, isolation }: BeginOptions,
+  { timeoutMs, isolation, idleLimitMs }: BeginOptions,
 ): Promise<Opened<Tx>> {
   const decided = deferred<void>()
   const opened = deferred<Opened<Tx>>()
+  const opening: Opening = { idleLimitMs, limited: new Set(), isOver: false }
   let isSettled = false
   const settled = () => {
     isSettled = true
   }
   decided.promise.then(settled, settled)
   const work = async (tx: Tx): Promise<void> => {
+    opening.isOver = true
     const inContext = AsyncLocalStorage.snapshot()
     await undefined // `ended` is not assigned yet if the library calls back synchronously
-    opened.resolve({ tx, inContext, decision: decided, ended })
+    opened.resolve({ tx, inContext, decision: decided, ended, opening })
     return decided.promise
   }
   const ended: Promise<unknown> = runAsCallbackOf(undefined, async () => {
-    await open?.(work, { timeoutMs, isolation })
+    await runAsOpening(opening, async () => open?.(work, { timeoutMs, isolation }))
     checkArguments(
       `the function that opens ${adapter.name} transactions`,
       isSettled || 'call work in a new transaction, await it, and return the promise of that transaction',
     )
   })
   ended.then(leave, (cause: unknown) => {
+    opening.isOver = true
     leave?.()
     opened.reject(isHoldfastError(cause) ? cause : beginFailed(adapter, cause))
   })

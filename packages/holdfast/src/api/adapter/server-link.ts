@@ -31,19 +31,27 @@ export class ServerLink {
     this.#store = store
   }
 
+  /** Sends no statement. Returns undefined in the first transaction of a client, and if the client is unknown. */
+  recognize(client: PgClientLike | undefined): Identified | undefined {
+    const watched = client && this.#clients.has(client) && watchReplies(client)?.()
+    if (!watched) return undefined
+    return { watched, cancel: async () => watched.end ?? (watched.canCommit() || cancelStatement(client)) }
+  }
+
   /**
-   * Sends a statement only in the first transaction of a client, or if the client is unknown.
+   * Sends one statement, which also selects the columns `settings`.
    * @throws CONFIG_INVALID if the pool is connected to another database than the transaction
    */
-  async identify(transaction: Statements, client: PgClientLike | undefined): Promise<Identified> {
+  async identify(
+    transaction: Statements,
+    client: PgClientLike | undefined,
+    settings: string,
+  ): Promise<Identified> {
     const find = watchReplies(client)
-    const watched = client && this.#clients.has(client) && find?.()
-    if (watched)
-      return { watched, cancel: async () => watched.end ?? (watched.canCommit() || cancelStatement(client)) }
     const { rows } = await transaction.run({
-      text: `select pg_backend_pid()::text as pid, extract(epoch from now())::text as began, ${DATABASE} as place, ${MARK}`,
+      text: `select pg_backend_pid()::text as pid, extract(epoch from now())::text as began, ${DATABASE} as place, ${settings}`,
       values: [],
-      prepare: true,
+      prepare: false,
     })
     const { pid, began, place } = rows[0] as { pid: string; began: string; place: string }
     if (place !== this.#database) {

@@ -29,7 +29,12 @@ export function setIdleLimit(ms: number): string {
   return `set local ${SETTING} = ${ms}`
 }
 
+/** Returns a column that sets the limit, for a statement that is sent anyway. */
+export function idleLimitColumn(ms: number): string {
+  return `set_config('${SETTING}', '${ms}', true) as idle_limit`
+}
+
 /** Returns a column for a statement that takes a shared lock after the callback. It sets the limit of Holdfast's own transactions. */
 export function shortenIdleLimit(store: Store): Sql {
-  return sql`set_config('${sql.raw(SETTING)}', ${String(idleLimitMs(store))}, true) as idle_limit`
+  return sql.raw(idleLimitColumn(idleLimitMs(store)))
 }

@@ -579,6 +579,48 @@ describe.each(variants)('$version $name on $driver with $options', (setup) => {
   }
 
   if (hasServer(setup)) {
+    const markIdleLimit = (tx: Foreign, who: string) =>
+      db.raw(
+        tx,
+        `insert into marks values ('${who} ' || current_setting('idle_in_transaction_session_timeout'))`,
+      )
+
+    it("limits the idle time of its own transactions, and never of the application's", async () => {
+      const limits = { timeoutMs: 20_000 }
+      const withoutPool = db.connect({ log: silentLog })
+      const topic = hf.topic('idle', { events: { sent: z.null() }, key: String })
+      const worker = hf.worker([
+        topic.consumer('idle', { sent: (tx) => markIdleLimit(tx, 'handler') }, { handlerTimeoutMs: 20_000 }),
+      ])
+      for (const idempotencyKey of ['first', 'second', 'third']) {
+        await Promise.all([
+          hf.transaction((tx) => markIdleLimit(tx, 'request'), limits),
+          db.transaction((tx) => markIdleLimit(tx, 'own')),
+          hf.once({ idempotencyKey }, async (tx) => void (await markIdleLimit(tx, 'request')), limits),
+          withoutPool.transaction((tx) => markIdleLimit(tx, 'without pool'), limits),
+        ])
+        await db.transaction(async (outer) => {
+          const joined = db.connect({ ...on.options, transaction: (work) => work(outer) })
+          await joined.transaction((tx) => markIdleLimit(tx, 'own'))
+          await markIdleLimit(outer, 'own')
+          await joined.close()
+        })
+      }
+      await topic.publish(hf, 'sent', null)
+      await worker.drain()
+      await withoutPool.close()
+      // Through the option, Holdfast must see the BEGIN to know that a request has not joined an enclosing transaction.
+      const isUnsure = (mark: string) => options.includes('transaction') && mark === 'request 0'
+      const marks = (await on.marks()).filter((mark) => !isUnsure(mark))
+      const seesNoBegin = options.includes('transaction') && driver !== 'pg'
+      expect([...new Set(marks)]).toEqual([
+        'handler 21s',
+        'own 0',
+        ...(seesNoBegin ? [] : ['request 21s']),
+        'without pool 21s',
+      ])
+    })
+
     it('opens the transactions of callbacks with the option transaction', async () => {
       const opened: unknown[] = []
       const custom = db.connect({

@@ -25,8 +25,7 @@ it.each(onPg)('$version $name checks its transactions without a round trip', asy
     await hf.transaction((tx) => insert(tx, id).then(() => topic.publish(tx, 'sent', id)))
   const publishing = usualTrips()
   await worker.drain()
-  // If the library sends BEGIN, a handler needs a statement of its own for its idle limit. See design note 0034.
-  expect([publishing, usualTrips()]).toEqual(/^(pg|drizzle)/.test(setup.name) ? [2, 2] : [4, 5])
+  expect([publishing, usualTrips()]).toEqual(/^(pg|drizzle)/.test(setup.name) ? [2, 2] : [4, 4])
 
   /** The median for transactions that insert a row. It leaves out pings, and the first use of a connection. */
   function usualTrips(): number | undefined {

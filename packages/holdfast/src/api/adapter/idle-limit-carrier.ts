@@ -1,0 +1,72 @@
+/**
+ * Lets the idle limit travel with the BEGIN that a library sends on a `pg` client, which saves a round trip.
+ *
+ * A BEGIN is changed only if it is sent in the asynchronous context in which Holdfast opens a transaction, and before
+ * the library has called back. The application's own transactions are therefore never changed.
+ */
+import { AsyncLocalStorage } from 'node:async_hooks'
+import type { EventEmitter } from 'node:events'
+import { type DriverCallback, fieldsOf, isStream, textOf } from '../../store/engine/driver-statement.ts'
+import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
+import { originalOf } from '../../store/orm/members.ts'
+import { setIdleLimit } from '../../store/transaction/idle-limit.ts'
+
+export interface Opening {
+  readonly idleLimitMs: number
+  /** The clients whose BEGIN has carried the limit. */
+  readonly limited: Set<unknown>
+  isOver: boolean
+}
+
+const BEGIN = /^(?:begin|start transaction)\b[\w ,]*;?$/i
+
+const openings = sharedByCopies('idleLimit.openings', () => new AsyncLocalStorage<Opening>())
+const carriers = sharedByCopies('idleLimit.carriers', () => new WeakSet<object>())
+
+export function runAsOpening<T>(opening: Opening, open: () => T): T {
+  return openings.run(opening, open)
+}
+
+export function isCarrier(client: unknown): boolean {
+  return carriers.has(client as object)
+}
+
+/** Covers the libraries that share this pool and hide their client. */
+export function carryOnPool(pool: object): void {
+  if (carriers.has(pool)) return
+  carriers.add(pool)
+  ;(pool as Partial<EventEmitter>).on?.('acquire', carryOnClient)
+}
+
+/** Takes effect from the client's next BEGIN. Does nothing unless `given` is a client of `pg`. */
+export function carryOnClient(given: unknown): void {
+  const client: { query: unknown; escapeIdentifier?: unknown } = Object(given)
+  if (carriers.has(client) || typeof client.query !== 'function' || client.escapeIdentifier === undefined)
+    return
+  carriers.add(client)
+  const original = originalOf(client, 'query')
+  client.query = (...given: unknown[]) => {
+    const opening = openings.getStore()
+    const [statement, ...rest] = given
+    if (opening?.isOver !== false || !isPlainBegin(statement)) return original(client, given)
+    opening.limited.add(client)
+    const text = `${String(textOf(statement)).replace(';', '')}; ${setIdleLimit(opening.idleLimitMs)}`
+    const both = typeof statement === 'string' ? text : { ...fieldsOf(statement), text }
+    const callback = rest.at(-1)
+    if (typeof callback !== 'function')
+      return (original(client, [both, ...rest]) as Promise<unknown>).then(firstResult)
+    const answer: DriverCallback = (error, results) => callback(error, firstResult(results))
+    return original(client, [both, ...rest.slice(0, -1), answer])
+  }
+}
+
+/** Only the simple protocol accepts two statements in one text. */
+function isPlainBegin(statement: unknown): boolean {
+  const text = textOf(statement)
+  if (typeof text !== 'string' || !BEGIN.test(text) || isStream(statement)) return false
+  return ['name', 'queryMode', 'rows', 'callback'].every((field) => Object(statement)[field] === undefined)
+}
+
+function firstResult(results: unknown): unknown {
+  return Array.isArray(results) ? results[0] : results
+}
