@@ -27,6 +27,7 @@ from holdfast_client import (
     StepPhase,
     StepRefusedError,
     aio,
+    once,
     publish,
 )
 from holdfast_client import django as holdfast_django
@@ -273,3 +274,53 @@ def test_refuses_definitions_that_cannot_work():
     service.tcc("half")(print)
     with pytest.raises(IDL.Unavailable):
         extend(service)[1].holdfastStep(IDL.StepCall("half", "s", "a", "try", 1, "1"))
+
+
+@on("psycopg")
+def test_limits_the_idle_time_of_its_own_transactions(stack):
+    seconds = "extract(epoch from current_setting('idle_in_transaction_session_timeout')::interval)"
+    service = stack.service(do=lambda db, *_: stack.insert(db, seconds))
+    service.run_step("a", StepCall("s", "a", "do", 1))
+    with stack.transaction() as db:
+        stack.insert(db, seconds)
+    assert stack.sql("select id from item order by id") == [(0,), (60,)]
+
+
+@on("plain-psycopg2")
+def test_keeps_a_stricter_idle_limit(stack):
+    connect = partial(psycopg.connect, stack.place, options="-c idle_in_transaction_session_timeout=9s")
+    show = "show idle_in_transaction_session_timeout"
+    service = with_step(Service("test", connect, token=None), lambda db, *_: db.execute(show).fetchone()[0])
+    assert service.run_step("a", StepCall("s", "a", "do", 1)).result == "9s"
+
+
+def test_a_step_cannot_skip_a_write_by_calling_once_twice(stack):
+    def work(db, ids, context):
+        for id in ids:
+            once(db, str(id), partial(stack.insert, db, id), input=id)
+        for id in ids:
+            once(db, context.idempotency_key, partial(stack.insert, db, -id))
+
+    service = stack.service(do=work)
+    with raises("CONFIG_INVALID", "already used this key") as caught:
+        service.run_step("a", StepCall("s", "a", "do", 1), [1, 2, 1])
+    assert any("idempotency_key" in str(entry.statement) for entry in caught.traceback)
+    assert stack.counts("item") == [0]
+    service.run_step("a", StepCall("s", "a", "do", 1), [1])
+    assert stack.counts("item") == [2]
+
+
+def test_a_loop_cannot_publish_different_events_under_one_id(stack):
+    def publish_all(db, numbers, *_):
+        for n in numbers:
+            publish(db, "t", "e", n, key="k", id="same")
+
+    with raises("CONFIG_INVALID", "its own id"):
+        stack.service(do=publish_all).run_step("a", StepCall("s", "a", "do", 1), [1, 2])
+    if stack.driver != "sqlite3":
+        with raises("CONFIG_INVALID", "its own id"), stack.transaction() as db:
+            publish_all(db, [1, 2])
+    assert stack.counts("holdfast_outbox") == [0]
+    for numbers in ([1, 1], [2]):
+        with stack.transaction() as db:
+            publish_all(db, numbers)

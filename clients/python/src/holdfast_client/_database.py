@@ -143,6 +143,13 @@ class Database(ABC):
             await self._roll_back_quietly()
             raise
 
+    async def limit_idle_time(self, ms: int) -> None:
+        """Lets PostgreSQL end this transaction if its process freezes. A stricter setting stays in force."""
+        if self.is_postgres:
+            name = "'idle_in_transaction_session_timeout'"
+            own_ms = f"(extract(epoch from current_setting({name})::interval) * 1000)::bigint"
+            await self.run(f"select set_config({name}, least(nullif({own_ms}, 0), {ms:d})::text, true)")
+
     async def is_alive(self) -> bool:
         """Returns whether the connection still answers in its transaction."""
         try:

@@ -21,6 +21,7 @@ from .errors import HoldfastError, StepRefusedError, UnauthorizedError
 
 ROUTE = r"(?:steps/(?P<action>[\w-]+)|events)$"
 RETENTION_MS = 30 * 86_400_000
+IDLE_TIMEOUT_MS = 60_000
 _LIMIT_BYTES = 2_000_000
 _STATUSES = {
     "STEP_INVALID": 400,
@@ -101,7 +102,8 @@ class Service(_HttpService[Db, object]):
     `sessionmaker` do. Each call runs in one transaction, which Holdfast commits. Callers must send `token`,
     or one of a list during a rotation. With None, everyone who reaches the port can call. The service
     remembers calls for `retention_ms`, which must outlast the longest saga. Keep `name` stable, because it
-    identifies these records.
+    identifies these records. PostgreSQL ends a transaction that sends no statement for `idle_timeout_ms`, so
+    that a frozen process cannot keep its locks.
     """
 
     def __init__(
@@ -112,8 +114,9 @@ class Service(_HttpService[Db, object]):
         token: str | Sequence[str] | None,
         schema: str = DEFAULT_SCHEMA,
         retention_ms: int = RETENTION_MS,
+        idle_timeout_ms: int = IDLE_TIMEOUT_MS,
     ) -> None:
-        super().__init__(name, connect, token, schema, retention_ms)
+        super().__init__(name, connect, token, schema, retention_ms, idle_timeout_ms)
 
     def run_step(self, action: str, call: StepCall, input: Any = None) -> StepOutcome:
         """Runs one call as if a saga had sent it. Raises StepRefusedError or StepOrderError."""
@@ -150,8 +153,9 @@ class AsyncService(_HttpService[Db, Awaitable[object]]):
         token: str | Sequence[str] | None,
         schema: str = DEFAULT_SCHEMA,
         retention_ms: int = RETENTION_MS,
+        idle_timeout_ms: int = IDLE_TIMEOUT_MS,
     ) -> None:
-        super().__init__(name, connect, token, schema, retention_ms)
+        super().__init__(name, connect, token, schema, retention_ms, idle_timeout_ms)
 
     async def run_step(self, action: str, call: StepCall, input: Any = None) -> StepOutcome:
         """Runs one call as if a saga had sent it. Raises StepRefusedError or StepOrderError."""

@@ -14,6 +14,7 @@ from ._database import DEFAULT_SCHEMA, Database
 from ._driver_errors import store_error
 from ._json import encode_json
 from ._migrate import begin_write
+from ._repeats import once_call
 from ._types import Json
 from .errors import DataErasedError, IdempotencyKeyReusedError
 
@@ -43,7 +44,7 @@ async def once(
     writes and the key are rolled back, even if you catch the error. The key is kept for `retention_ms`.
 
     Raises IdempotencyKeyReusedError if the key was used with another `input`, and InvalidArgumentError if
-    the input or the result is not JSON.
+    the input or the result is not JSON, or if a step or a handler uses the key for a second write.
     """
     check(
         "once",
@@ -54,6 +55,18 @@ async def once(
     )
     digest = _hash_of(input)
     record = ("once", idempotency_key, "" if scope is _ALL_CALLERS else scope)
+    with once_call((id(db.identity), schema, record), work, input is not None):
+        return await _run(db, record, digest, work, retention_ms, schema)
+
+
+async def _run(
+    db: Database,
+    record: tuple[str, str, str],
+    digest: str,
+    work: Callable[[], object],
+    retention_ms: int,
+    schema: str,
+) -> Any:
     table, where = db.table(schema, "idempotency_record"), "where scope = ? and id = ? and phase = ?"
     await begin_write(db, "once", schema)
     async with db.savepoint():

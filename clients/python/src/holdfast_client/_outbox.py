@@ -13,6 +13,7 @@ from ._checks import TEN_YEARS_MS, check, epoch_ms, is_count, is_delay, is_name,
 from ._database import DEFAULT_SCHEMA, Database
 from ._json import encode_json, encode_payload, payload_invalid
 from ._migrate import begin_write
+from ._repeats import note_published
 from ._types import Payload
 
 _OUTBOX = "default"
@@ -64,6 +65,8 @@ async def publish(
     text = encode_payload(f'event "{type}" of "{topic}"', {"type": type, "data": data}, max_payload_bytes)
     row = (_OUTBOX, _partition_of(key), message_id, topic, key, text, _headers(topic, headers, retention_ms))
     await begin_write(db, "publish", schema)
+    if id is not None:
+        await note_published(db, topic, message_id, text)
     # A Session's pending changes must lock their rows before the event gets its sequence number.
     await db.flush()
     if isinstance(delay_ms, datetime) or delay_ms > 0:

@@ -23,6 +23,7 @@ from ._inbox import Event, handle, prune_handled
 from ._loan import Loan
 from ._migrate import begin_write
 from ._outcomes import Evidence, Outcomes
+from ._repeats import as_attempt
 from .errors import (
     HandlerMissingError,
     HoldfastError,
@@ -95,6 +96,7 @@ class BaseService(Generic[Db, R]):
         token: str | Sequence[str] | None,
         schema: str,
         retention_ms: int,
+        idle_timeout_ms: int,
     ) -> None:
         is_list = isinstance(token, Sequence) and not isinstance(token, str)
         tokens: Any = token if is_list else [] if token is None else [token]
@@ -106,6 +108,7 @@ class BaseService(Generic[Db, R]):
             *(is_token(one, 16) for one in tokens),
             is_name("schema", schema, 63),
             is_count("retention_ms", retention_ms, 1_000, TEN_YEARS_MS),
+            is_count("idle_timeout_ms", idle_timeout_ms, 1, 2**31 - 1),
         )
         self.name = name
         self._connect = connect
@@ -113,6 +116,7 @@ class BaseService(Generic[Db, R]):
         self._outcomes = Outcomes()
         self._schema = schema
         self._retention_ms = retention_ms
+        self._idle_timeout_ms = idle_timeout_ms
         self._actions: dict[str, dict[str, Any]] = {}
         self._handlers: dict[str, dict[str, Any]] = {}
         self._prune_at = 0.0
@@ -247,8 +251,10 @@ class BaseService(Generic[Db, R]):
                     db = await lease.obtain(stack, self._connect)
                     async with db.transaction():
                         await begin_write(db, "Service", self._schema)
+                        await db.limit_idle_time(self._idle_timeout_ms)
                         try:
-                            return await work(db, lease.hand_over)
+                            with as_attempt():
+                                return await work(db, lease.hand_over)
                         except Exception:
                             evidence.was_alive = lease.state == "in use" and await db.is_alive()
                             raise

@@ -27,9 +27,14 @@ class Service(_http.Service[BaseDatabaseWrapper]):
         token: str | Sequence[str] | None,
         using: str = DEFAULT_DB_ALIAS,
         retention_ms: int = _http.RETENTION_MS,
+        idle_timeout_ms: int = _http.IDLE_TIMEOUT_MS,
     ) -> None:
         super().__init__(
-            name, lambda: nullcontext(connections[using]), token=token, retention_ms=retention_ms
+            name,
+            lambda: nullcontext(connections[using]),
+            token=token,
+            retention_ms=retention_ms,
+            idle_timeout_ms=idle_timeout_ms,
         )
 
     @property

@@ -1,0 +1,83 @@
+"""Refuses a repeated key or id within one piece of work, because the second write would be skipped."""
+
+from __future__ import annotations
+
+import threading
+from collections import OrderedDict
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+
+from ._checks import check
+from ._database import Database
+
+_EVENTS_MAX = 10_000
+
+
+@dataclass
+class _Attempt:
+    once_calls: dict[object, object] = field(default_factory=dict)
+    """The code of each call of `once` that has not failed."""
+    events: dict[object, int] = field(default_factory=dict)
+
+
+_attempt: ContextVar[_Attempt | None] = ContextVar("holdfast_attempt", default=None)
+_events: OrderedDict[object, int] = OrderedDict()
+"""The latest events of the application's own transactions, whose ends Holdfast does not see."""
+_mutex = threading.Lock()
+
+
+@contextmanager
+def as_attempt() -> Iterator[None]:
+    """Surrounds one attempt of a step or an event handler."""
+    token = _attempt.set(_Attempt())
+    try:
+        yield
+    finally:
+        _attempt.reset(token)
+
+
+@contextmanager
+def once_call(name: object, work: object, has_input: bool) -> Iterator[None]:
+    """In an attempt, a second call counts as a duplicate only if it has the same code and an input."""
+    attempt = _attempt.get()
+    calls = {} if attempt is None else attempt.once_calls
+    code = getattr(getattr(work, "func", work), "__code__", work)
+    is_first = name not in calls
+    check(
+        "once",
+        is_first
+        or (has_input and calls[name] is code)
+        or "this attempt has already used this key, so this call would be skipped; give each call its own"
+        " scope. To skip the duplicates of a list, pass each item as input",
+    )
+    calls[name] = code
+    try:
+        yield
+    except BaseException:
+        if is_first:
+            del calls[name]
+        raise
+
+
+async def note_published(db: Database, topic: str, id: str, payload: str) -> None:
+    """SQLite has no transaction ids, so there it checks only the events of an attempt."""
+    attempt, digest = _attempt.get(), hash(payload)
+    if attempt is not None:
+        first = attempt.events.setdefault((topic, id), digest)
+    elif db.is_postgres:
+        [(transaction,)] = await db.run("select txid_current()")
+        name = (await db.address(), transaction, topic, id)
+        with _mutex:
+            first = _events.setdefault(name, digest)
+            if len(_events) > _EVENTS_MAX:
+                _events.popitem(last=False)
+    else:
+        return
+    check(
+        "publish",
+        first == digest
+        or "another event was just published with this id, so consumers would skip this one; give each"
+        " event its own id, or none",
+    )
