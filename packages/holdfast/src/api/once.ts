@@ -75,7 +75,7 @@ export async function once<Tx, T>(
   )
   const settings = resolveOptions('hf.once', Settings, given)
   refuseNesting('hf.once', owner.store)
-  const forget = noteOwnKey(owner, request)
+  const forget = noteCall(owner, request, work)
   // The record must still exist when an operator retries the job or the saga that makes this call.
   const onceRetentionMs = Math.min(FOREVER_MS, owner.onceRetentionMs + (runningStep.getStore()?.retryMs ?? 0))
   try {
@@ -92,27 +92,36 @@ export async function once<Tx, T>(
 }
 
 /**
- * An attempt of a job or a step has one key. A second call with it would get the first call's result, and silently skip its writes.
- * @throws CONFIG_INVALID for that second call
+ * A second call with the same key in one attempt of a job or a step would get the first call's result, and silently skip its writes.
+ * It is known to be a duplicate only if it has the same code, and an `input` to compare.
+ * @throws CONFIG_INVALID for any other second call
  */
-function noteOwnKey({ store }: Internals, { idempotencyKey, scope }: OnceRequest): (() => void) | undefined {
+function noteCall({ store }: Internals, request: OnceRequest, work: object): (() => void) | undefined {
   const attempt = runningStep.getStore()
+  if (attempt === undefined) return undefined
+  const { idempotencyKey, scope = '', input } = request
   checkArguments(
     'hf.once',
-    attempt?.stepKey !== idempotencyKey ||
+    attempt.stepKey !== idempotencyKey ||
       "the step may have used this key, and this call would then be skipped; pass the compensation's own idempotencyKey",
   )
-  if (attempt?.key !== idempotencyKey) return undefined
-  attempt.onceCalls ??= new Set()
-  const { onceCalls } = attempt
+  attempt.onceCalls ??= new Map()
+  const calls = attempt.onceCalls.get(store) ?? new Map<string, string>()
+  attempt.onceCalls.set(store, calls)
+  const [name, code] = [`${scope}\0${idempotencyKey}`, String(work)]
+  if (!calls.has(name)) {
+    calls.set(name, code)
+    return () => calls.delete(name)
+  }
+  const remedy = 'give each call its own scope, or use the transaction of the job or the saga'
   checkArguments(
     'hf.once',
-    ![...onceCalls].some((call) => call.store === store && call.scope === scope) ||
-      'this attempt has already used its idempotencyKey; give each call its own scope, or use the transaction of the job or the saga',
+    idempotencyKey === attempt.key
+      ? `this attempt has already used its idempotencyKey; ${remedy}`
+      : (input !== undefined && calls.get(name) === code) ||
+          `this attempt has already used this key, so this call would be skipped; ${remedy}. To skip the duplicates of a list, pass each item as input`,
   )
-  const call = { store, scope }
-  onceCalls.add(call)
-  return () => onceCalls.delete(call)
+  return undefined
 }
 
 export function isScope(name: string, scope: unknown): Check {

@@ -154,7 +154,13 @@ export class LibrarySession<Tx> implements Session {
     }
     const level = isolation === undefined ? '' : ` isolation level ${isolation.replace('-', ' ')}`
     if (level || readOnly) await this.#run(`set transaction${level}${readOnly ? ' read only' : ''}`)
-    const client = (await inContext(() => adapter.clientOf?.(tx))) as PgClientLike | undefined
+    await this.#identifyAndLimit(server, options)
+  }
+
+  /** Sends at most one statement, and usually none on a client of `pg`. */
+  async #identifyAndLimit(server: ServerLink | undefined, options: BeginOptions): Promise<void> {
+    const { tx, inContext } = this.#opened
+    const client = (await inContext(() => this.#adapter.clientOf?.(tx))) as PgClientLike | undefined
     const limitMs = this.#lacksIdleLimit(client, options) ? options.idleLimitMs : undefined
     carryOnClient(client)
     const settings = limitMs === undefined ? MARK : `${MARK}, ${idleLimitColumn(limitMs)}`

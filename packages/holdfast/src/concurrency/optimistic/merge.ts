@@ -1,4 +1,4 @@
-import { isDeepStrictEqual } from 'node:util'
+import { inspect, isDeepStrictEqual } from 'node:util'
 import * as v from 'valibot'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { backoffMs } from '../../core/time/backoff.ts'
@@ -146,19 +146,12 @@ export async function mergeVersioned<Schema extends RowSchema = undefined>(
   async function mergeOnce(tx: Transaction, attempt: number): Promise<Versioned<RowOf<Schema>>> {
     const current = await runSteps(readRow(tx, table, key, readOptions))
     if (current === undefined) throw new HoldfastError('ROW_NOT_FOUND', { table })
-    const given = Object.entries(current.row as Row).filter(
-      ([, value]) => Object(value) !== value || value instanceof Date,
-    )
-    const before = new Map(
-      given.map(([name, value]) => [name, value instanceof Date ? new Date(value) : value]),
-    )
-    const merged = Object.entries((await merge(current.row, attempt)) ?? {})
-    if (merged.length === 0) return current
     // A schema may have transformed a value. If `merge` only passes it on, the stored value must stay.
-    const isPassedOn = ([name, value]: [string, unknown]) =>
-      before.has(name) && isDeepStrictEqual(before.get(name), value)
+    const given = readOptions.schema === undefined ? [] : Object.entries(current.row as Row)
+    const before = new Map(given.map(([name, value]) => [name, snapshotOf(value)]))
+    const merged = Object.entries((await merge(current.row, attempt)) ?? {})
     const changes = Object.fromEntries(
-      readOptions.schema === undefined ? merged : merged.filter((entry) => !isPassedOn(entry)),
+      merged.filter(([name, value]) => !before.has(name) || before.get(name) !== snapshotOf(value)),
     )
     if (Object.keys(changes).length === 0) return current
     const update = updateRow(tx, table, key, current.version, changes, { column, kind })
@@ -166,4 +159,14 @@ export async function mergeVersioned<Schema extends RowSchema = undefined>(
     const readAgain = () => readRow(tx, table, keyAfter(key, changes), readOptions)
     return (await runSteps(writeChecked(tx, update, readAgain))) ?? current
   }
+}
+
+const IN_FULL = { depth: null, maxArrayLength: null, maxStringLength: null, sorted: true }
+
+/** Differs after a change in place. Only `toJSON` or `toString` can show the private fields of a class, such as a decimal. */
+function snapshotOf(value: unknown): string {
+  if (Object(value) !== value) return inspect(value, IN_FULL)
+  if (value instanceof Uint8Array) return `bytes ${Buffer.from(value).toString('base64')}`
+  const json = JSON.stringify(value, (_, part) => (typeof part === 'bigint' ? String(part) : part))
+  return inspect([value, json, Object(value).toString?.()], IN_FULL)
 }

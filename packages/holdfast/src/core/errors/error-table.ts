@@ -672,7 +672,7 @@ const sagaErrors = {
   },
   SAGA_NOT_FOUND: {
     outcome: 'not-applied',
-    message: (d: OfSaga) => `there is no ${nounOf(d)} "${d.sagaId}"`,
+    message: (d: OfSaga) => `there is no ${d.isJob === undefined ? 'job or saga' : nounOf(d)} "${d.sagaId}"`,
     cause:
       'The saga was never started or has been deleted, or the transaction that starts it has not committed.',
     remedy: 'Check the id and the store.',
@@ -692,13 +692,14 @@ const sagaErrors = {
   },
   SAGA_CHANGED: {
     outcome: 'not-applied',
-    message: (d: {
-      readonly sagaId: string
-      readonly place: string
-      readonly recorded: string
-      readonly called: string
-    }) =>
-      `the code of saga "${d.sagaId}" no longer matches its journal at ${d.place}:\n- journal: ${d.recorded}\n+ code:    ${d.called}`,
+    message: (
+      d: OfSaga & {
+        readonly place: string
+        readonly recorded: string
+        readonly called: string
+      },
+    ) =>
+      `the code of ${nounOf(d)} "${d.sagaId}" no longer matches its journal at ${d.place}:\n- journal: ${d.recorded}\n+ code:    ${d.called}`,
     cause:
       'During replay, the code made different calls than the journal recorded. The saga waits for matching code.',
     remedy: 'Deploy the old code, or use `s.patched`.',

@@ -144,6 +144,9 @@ export function durationMs({
   )
 }
 
+/** As a duration this is 31 years, and as a timestamp the year 2001. */
+const TIMESTAMP_MIN_MS = 1e12
+
 /**
  * How long to wait: milliseconds, or the instant at which the wait ends. It is often computed from data, so a negative
  * number or an instant in the past is valid, and means now.
@@ -154,6 +157,10 @@ export function delay(maxMs: number) {
     return Number.isFinite(ms) && (ms as number) <= maxMs
   }
   return v.pipe(
+    valueThat<number | Date>(
+      'a duration, not a timestamp (for an instant, pass a Date)',
+      (value) => !(Number.isFinite(value) && (value as number) >= TIMESTAMP_MIN_MS),
+    ),
     valueThat<number | Date>(`a Date or a number of milliseconds, at most ${maxMs} ms from now`, isValid),
     v.transform((value) => (typeof value === 'number' ? Math.max(0, value) : value)),
   )

@@ -123,7 +123,7 @@ export function sagaHandle<Output>(
   },
 ): SagaHandle<Output> {
   const kind = of?.isJob ? 'job' : 'saga'
-  const missing = { sagaId: id, ...(of?.isJob && { isJob: true }) }
+  const missing = { sagaId: id, isJob: of?.isJob }
 
   /** Runs a change in the `given` transaction, or in a new one if that is `hf`. Wakes local runners after the commit. */
   function change(

@@ -8,6 +8,7 @@
  * | the id, with another name or input | is refused, and so are the starts that came with it |
  * | the id of a saga that was cancelled before it began | replaces that saga |
  * | an unfinished saga with the `uniqueKey` | does nothing, and returns that saga |
+ * | the `uniqueKey` in the saga that makes the start | is refused, because a chain of successors would silently end |
  * | an open saga with the debounce key | replaces its input. See debounce.ts |
  */
 
@@ -15,6 +16,7 @@ import { HoldfastError } from '../../core/errors/errors.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Transaction } from '../../store/store.ts'
 import { execute, query, type Steps } from '../../store/transaction/steps.ts'
+import { runningStep } from './attempts/single-attempt.ts'
 import { startDebounced } from './journal/debounce.ts'
 import type { NewSaga } from './journal/rows.ts'
 import { insertUnlessTaken } from './journal/start-statements.ts'
@@ -39,7 +41,7 @@ interface Existing extends Record<'input_hash' | 'unique_key', string | null> {
 /**
  * Starts sagas of one definition, all or none. Returns the outcomes in the same order. The number of statements
  * depends only on the size of the inputs.
- * @throws SAGA_ID_TAKEN. If there are several starts, it names the index.
+ * @throws SAGA_ID_TAKEN or CONFIG_INVALID. If there are several starts, it names the index.
  */
 export function* insertStarts(tx: Transaction, sagas: readonly NewSaga[]): Steps<Started[]> {
   if (sagas[0]?.debounce !== undefined) return yield* insertDebounced(tx, sagas)
@@ -57,10 +59,10 @@ export function* insertStarts(tx: Transaction, sagas: readonly NewSaga[]): Steps
     for (const saga of blocked) {
       const found = byId.get(saga.id) ?? byKey.get(saga.uniqueKey as string)
       if (found === undefined) continue
-      const difference = found.id === saga.id ? differenceOf(saga, found) : undefined
+      const difference = differenceOf(saga, found)
       if (Number(found.is_free) === 1) free.push(found)
       else if (difference === undefined) outcomes.set(saga, { id: found.id, isNew: false })
-      else yield* refuse(tx, sagas, outcomes, saga, difference)
+      else yield* refuse(tx, sagas, outcomes, saga, difference, found.id === saga.id)
     }
     yield* remove(tx, free, IS_FREE)
   }
@@ -95,7 +97,11 @@ function* readExisting(tx: Transaction, sagas: readonly NewSaga[]): Steps<Existi
   return rows.map((row) => (row.name === sagas[0]?.name ? row : { ...row, unique_key: null }))
 }
 
+const OWN_KEY =
+  'the caller holds this uniqueKey itself until it ends, so the start would be skipped; give the successor another key, such as one with its page'
+
 function differenceOf(saga: NewSaga, found: Existing): string | undefined {
+  if (found.id !== saga.id) return found.id === runningStep.getStore()?.sagaId ? OWN_KEY : undefined
   if (found.name !== saga.name) return `it was started under the name "${found.name}", not "${saga.name}"`
   return found.input_hash === saga.inputHash ? undefined : 'it was started with another input'
 }
@@ -107,10 +113,16 @@ function* refuse(
   outcomes: ReadonlyMap<NewSaga, Started>,
   refused: NewSaga,
   reason: string,
+  isIdTaken: boolean,
 ): Steps<never> {
   const inserted = sagas.filter((saga) => outcomes.get(saga)?.isNew)
   yield* remove(tx, inserted, sql`1 = 1`)
   const place = sagas.length > 1 ? ` (at index ${sagas.indexOf(refused)})` : ''
+  if (!isIdTaken)
+    throw new HoldfastError('CONFIG_INVALID', {
+      subject: `start of "${refused.name}"`,
+      problems: [reason + place],
+    })
   throw new HoldfastError('SAGA_ID_TAKEN', {
     sagaId: refused.id,
     reason: reason + place,

@@ -1,4 +1,5 @@
 /** The first program that comes to mind must give the right result, or be refused before it commits. */
+import type { JobDefinition, OwnTransaction } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'
 import { mergeVersioned } from 'holdfast/lock'
 import { advance } from 'holdfast/testing'
@@ -21,6 +22,82 @@ describe.each(storeKinds)('on %s', (kind) => {
     await hf.worker([definition]).start()
     await expect(definition.run()).rejects.toThrow('has already used its idempotencyKey')
     expect(await effects()).toEqual(['first', 'other'])
+  })
+
+  it.each(['its id', 'another key', 'an input'])(
+    'a job cannot skip a write by calling once twice with %s',
+    async (form) => {
+      const { hf, effects } = await freshShop(kind)
+      const job = hf.job('a', async (_, { id }) => {
+        const request = {
+          idempotencyKey: form === 'its id' ? id : 'order-1',
+          ...(form === 'an input' && { input: 1 }),
+        }
+        await hf.once(request, (tx) => record(tx, 'first'))
+        await hf.once(request, (tx) => record(tx, 'second'))
+      })
+      await hf.worker([job]).start()
+      await expect(job.run()).rejects.toThrow('has already used')
+      expect(await effects()).toEqual(['first'])
+    },
+  )
+
+  it('a job can skip the duplicates of a list with once', async () => {
+    const { hf, effects } = await freshShop(kind)
+    const job = hf.job('a', async () => {
+      for (const input of ['a', 'b', 'a'])
+        await hf.once({ idempotencyKey: input, input }, (tx) => record(tx, input))
+    })
+    await hf.worker([job]).start()
+    await job.run()
+    expect(await effects()).toEqual(['a', 'b'])
+  })
+
+  it.each(['hf', 'tx'])(
+    'a job with uniqueKey cannot lose the successor that it starts in %s',
+    async (form) => {
+      const { hf } = await freshShop(kind)
+      const startNext = (on: typeof hf | OwnTransaction, page: number): Promise<unknown> =>
+        sync.start(on, page + 1)
+      const sync: JobDefinition<OwnTransaction, number, void> = hf.job(
+        'sync',
+        async (page: number, { transaction }) => {
+          await (form === 'hf'
+            ? startNext(hf, page)
+            : transaction('next', async (tx) => void (await startNext(tx, page))))
+        },
+        { uniqueKey: () => 'account-1' },
+      )
+      await hf.worker([sync]).start()
+      await expect(sync.run(1)).rejects.toThrow('holds this uniqueKey itself')
+    },
+  )
+
+  it('refuses a timestamp as a delay', async () => {
+    const { hf } = await freshShop(kind)
+    const job = hf.job('a', () => {})
+    await expect(job.start(hf, undefined, { delayMs: Date.now() + 5_000 })).rejects.toThrow('pass a Date')
+    await job.start(hf, undefined, { delayMs: new Date(Date.now() * 2) })
+    const nap = hf.saga('nap', (s) => s.sleep('nap', Date.now() + 5_000))
+    const [handle, worker] = [await nap.start(hf), hf.worker([nap])]
+    await worker.drain()
+    expect(await handle.state()).not.toBe('waiting')
+  })
+
+  it('warns an operator of a signal for which the saga does not wait', async () => {
+    const { hf } = await freshShop(kind)
+    const refund = hf.saga('refund', (s) => s.receive('approved'), { signals: { approved: z.unknown() } })
+    const { id } = await refund.start(hf)
+    await hf.worker([refund]).drain()
+    const send = (name: string) =>
+      createAdmin(hf).run(
+        { action: 'sagas.signal', name, payload: null, filter: { ids: [id] } },
+        { actor: 'ann' },
+      )
+    expect((await send('aproved')).warnings).toEqual([
+      `${id}: waits for the signal "approved", not for "aproved"`,
+    ])
+    expect((await send('approved')).warnings).toBeUndefined()
   })
 
   it("a compensation cannot skip its refund by passing its step's key to once", async () => {
@@ -115,5 +192,23 @@ describe.each(storeKinds)('on %s', (kind) => {
       schema,
     })
     expect(row).toEqual({ name: 'stew', price: 4 })
+  })
+
+  it('mergeVersioned stores a transformed object only if it was changed', async () => {
+    const { hf } = await freshShop(kind)
+    await hf.transaction(async (tx) => {
+      await tx.execute('create table dish (id text primary key, name text, tags text, version integer)')
+      await tx.execute("insert into dish values ('a', 'soup', 'hot,red', 1)")
+    })
+    const schema = z.object({ name: z.string(), tags: z.string().transform((text) => text.split(',')) })
+    const merge = (change: (dish: z.infer<typeof schema>) => object) =>
+      mergeVersioned(hf, 'dish', { id: 'a' }, change as never, { schema })
+    expect((await merge((dish) => ({ ...dish, name: 'stew' }))).row).toEqual({
+      name: 'stew',
+      tags: ['hot', 'red'],
+    })
+    expect((await merge((dish) => structuredClone(dish))).version).toBe('2')
+    // A change in place reaches the update, which refuses a list for this column.
+    await expect(merge((dish) => (dish.tags.push('new') ? dish : {}))).rejects.toThrow('"tags"')
   })
 })

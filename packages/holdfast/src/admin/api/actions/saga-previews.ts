@@ -1,9 +1,11 @@
 /** Tells an operator beforehand which sagas an action refuses, and which effects it may repeat or leave. */
 
+import { sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import { decide, type OperatorRequest } from '../../../workflows/saga/admin/operator-actions.ts'
 import { readTrees } from '../../../workflows/saga/journal/journal-tree.ts'
 import type { ItemResult } from '../model.ts'
+import { waitsOf } from '../queries/saga-summaries.ts'
 import type { Item, Selected } from './items.ts'
 
 const JOURNALS_PER_READ = 100
@@ -27,4 +29,22 @@ export async function previewSagas(
     }
   }
   return { items: items.filter(([id]) => !refused.has(id)), refused: [...refused.values()], warnings }
+}
+
+/** Only the application has a saga's declared names. A signal can also be early, so another name is not refused. */
+export async function previewSignal(
+  store: Store,
+  name: string,
+  items: Item[],
+): Promise<Omit<Selected, 'note'>> {
+  const ids = items.map(([id]) => id)
+  const rows = await store.read<{ id: string; waits: string | null }>(
+    sql`select id, waits from ${store.table('saga')} where ${store.dialect.isOneOf(sql`id`, 'text', ids)} order by id`,
+  )
+  const warnings = rows.flatMap(({ id, waits }) => {
+    const awaited = waitsOf(waits).flatMap((wait) => (wait.for === 'signal' ? wait.name : []))
+    if (awaited.length === 0 || awaited.includes(name)) return []
+    return `${id}: waits for the signal "${awaited.join('" or "')}", not for "${name}"`
+  })
+  return { items, warnings }
 }

@@ -45,7 +45,7 @@ import {
   schedulesToRun,
 } from './life-cycles.ts'
 import { sendSignal } from './named-sagas.ts'
-import { previewSagas } from './saga-previews.ts'
+import { previewSagas, previewSignal } from './saga-previews.ts'
 import { failingMessages, fences, openDecisions, sessions, workers } from './waits.ts'
 
 export function targetsOf(context: Context, request: ActionRequest, actor: string): Targets {
@@ -182,6 +182,8 @@ function sagas(context: Context, request: SagaRequest): Targets {
     async select(page) {
       const { rows, note } = await selectRows<SeenSaga>(context, scan, columns, page)
       const items = rows.map((row): Item => [row.id, seenOf(row)])
+      if (request.action === 'sagas.signal')
+        return { ...(await previewSignal(store, request.name, items)), note }
       return { ...(decided ? await previewSagas(store, decided, items) : { items }), note }
     },
     async change(items) {

@@ -36,13 +36,17 @@ class RunningStep {
   readonly run: AttemptLimits['run']
   /** The number of ids and random numbers that the step has generated. */
   drawn = 0
-  /** The calls of `hf.once` that use this attempt's own key, and have not failed. */
-  onceCalls: Set<{ readonly store: object; readonly scope: string | undefined }> | undefined
+  /** The code of this attempt's calls of `hf.once` that have not failed, by store, and by scope and key. */
+  onceCalls: Map<object, Map<string, string>> | undefined
   readonly #subject: AttemptSubject
 
   constructor(run: AttemptLimits['run'], subject: AttemptSubject) {
     this.run = run
     this.#subject = subject
+  }
+
+  get sagaId(): string {
+    return this.#subject.saga
   }
 
   get key(): string {
