@@ -4,8 +4,9 @@ import asyncio
 import io
 import json
 import threading
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from functools import partial
+from types import SimpleNamespace
 from typing import get_args
 
 import psycopg
@@ -27,6 +28,7 @@ from holdfast_client import (
     StepPhase,
     StepRefusedError,
     aio,
+    check_fence,
     once,
     publish,
 )
@@ -324,3 +326,13 @@ def test_a_loop_cannot_publish_different_events_under_one_id(stack):
     for numbers in ([1, 1], [2]):
         with stack.transaction() as db:
             publish_all(db, numbers)
+
+
+@on("psycopg")
+def test_a_stale_holder_cannot_commit_by_catching_the_error(stack):
+    for token in (2, 1):
+        with suppress(Exception), stack.transaction() as db:
+            stack.insert(db, token)
+            with suppress(HoldfastError):
+                check_fence(db, SimpleNamespace(name="r", token=token, holder="h"))
+    assert stack.sql("select id from item") == [(2,)]

@@ -98,11 +98,11 @@ class Database(ABC):
             if turn is None or not turn.has_bystanders:
                 raise
             turn.refuse_if_late()
-            await self._abort()
+            await self.abort()
             message = "another task has used the connection during work that failed; roll back"
             raise TransactionStateError(message, code="TRANSACTION_ABORTED") from error
 
-    async def _abort(self) -> None:
+    async def abort(self) -> None:
         """Keeps the transaction from committing. After a rollback, later statements could autocommit."""
         if not self.is_postgres:
             return await self._roll_back_quietly()

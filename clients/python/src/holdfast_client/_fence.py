@@ -26,7 +26,7 @@ async def check_fence(db: Database, /, lock: FencedLock, *, schema: str = DEFAUL
 
     Raises StaleFenceError if the database has already accepted a higher token for this lock, or the same
     token from another holder. Two holders can get the same token if the lock's store was restored from a
-    backup. After this error, roll the transaction back.
+    backup. After this error, roll the transaction back. On PostgreSQL, it can no longer commit.
     """
     check("check_fence", hasattr(lock, "token") or "pass the lock of `with client.lock(name) as lock`")
     resource, token, holder = lock.name, lock.token, lock.holder
@@ -46,6 +46,8 @@ async def check_fence(db: Database, /, lock: FencedLock, *, schema: str = DEFAUL
     ):
         return
     [(current,)] = await db.run(f"select token from {table} where resource = ?", resource)
+    if db.is_postgres:
+        await db.abort()
     stale = f"is stale, because the resource has accepted the newer token {current}"
     reason = "belongs to another holder" if current == token else stale
     raise StaleFenceError(

@@ -19,7 +19,7 @@ import {
   storedName,
   valueThat,
 } from '../core/validation/option-schemas.ts'
-import { type FencedLock, type FenceOptions, presentAll } from '../primitives/fence/fence.ts'
+import { type FencedLock, type FenceOptions, presentOrDoom } from '../primitives/fence/fence.ts'
 import type { OpenListenClient } from '../store/listener.ts'
 import type { Holdfast } from './holdfast.ts'
 import { stepsOf } from './in-transaction.ts'
@@ -209,7 +209,7 @@ export function defineLeader(
  * resets the fence. It accepts the same token again only from the same holder. The fence row stays locked until
  * COMMIT, so other holders wait. A stale holder can still write until the next holder calls `fence`.
  *
- * @throws STALE_FENCE if a newer holder has written. Do not catch it inside the transaction.
+ * @throws STALE_FENCE if a newer holder has written. The transaction then cannot commit, unless it is a synchronous one of SQLite.
  * @see Kleppmann, "How to do distributed locking" (2016)
  * @example
  * ```ts
@@ -224,5 +224,5 @@ export function fence<Tx>(
   tx: NoInfer<Tx>,
   lock: FenceOptions | FencedLock | readonly FencedLock[],
 ): Promise<void> {
-  return stepsOf('fence', hf, tx, (open) => presentAll(open, lock))
+  return stepsOf('fence', hf, tx, (open) => presentOrDoom(open, lock))
 }

@@ -13,6 +13,7 @@ import { type RetryOptions, retryOption } from '../../core/validation/retry-opti
 import { type RowOf, type RowOptions, type RowSchema, rowSchema } from '../../store/row-schema.ts'
 import type { SqlValue } from '../../store/sql/sql.ts'
 import type { Row, Store, Transaction } from '../../store/store.ts'
+import { runWithin } from '../../store/transaction/enclosing-scope.ts'
 import { runSteps } from '../../store/transaction/steps.ts'
 import { writeChecked } from '../../store/transaction/write-checked.ts'
 import {
@@ -135,7 +136,10 @@ export async function mergeVersioned<Schema extends RowSchema = undefined>(
     try {
       return 'store' in on
         ? await mergeOnce(on, attempt)
-        : await on.transaction((tx) => mergeOnce(tx, attempt), { signal, mayLackTables: true })
+        : await on.transaction((tx) => runWithin(tx, () => mergeOnce(tx, attempt)), {
+            signal,
+            mayLackTables: true,
+          })
     } catch (error) {
       if (!isHoldfastError(error, 'VERSION_CONFLICT') || error.details.actual === undefined) throw error
       if (attempt >= retry.maxAttempts) throw error

@@ -1,6 +1,6 @@
 import * as v from 'valibot'
 import { channels } from '../../core/diagnostics/channels.ts'
-import { HoldfastError } from '../../core/errors/errors.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments, isObject } from '../../core/validation/arguments.ts'
 import {
   type EntriesOf,
@@ -10,6 +10,7 @@ import {
 } from '../../core/validation/option-schemas.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Transaction } from '../../store/store.ts'
+import type { Scope } from '../../store/transaction/scope.ts'
 import { execute, query, runSteps, type Steps, wait } from '../../store/transaction/steps.ts'
 
 export interface FenceOptions {
@@ -37,6 +38,17 @@ export interface FencedLock {
   readonly name: string
   readonly token: bigint
   readonly holder: string
+}
+
+/** Like `presentAll`, but a refused transaction cannot commit, even if the caller catches the error. */
+export function* presentOrDoom(tx: Transaction, given: Parameters<typeof presentAll>[1]): Steps<void> {
+  try {
+    yield* presentAll(tx, given)
+  } catch (error) {
+    if (isHoldfastError(error, 'STALE_FENCE'))
+      (tx as Transaction & Partial<Pick<Scope, 'doom'>>).doom?.(error)
+    throw error
+  }
 }
 
 /** Presents each token to its fence. @throws STALE_FENCE with outcome `not-applied` */

@@ -1,5 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { checkArguments } from '../../core/validation/arguments.ts'
+import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 import type { Store } from '../../store/store.ts'
 import type { RecordId } from './record-state.ts'
 
@@ -10,9 +11,9 @@ interface Turn {
 }
 
 /** The last write of each record, by the application's transaction. */
-const queues = new WeakMap<object, Map<string, Promise<unknown>>>()
+const queues = sharedByCopies('replica.queues', () => new WeakMap<object, Map<string, Promise<unknown>>>())
 /** The writes whose `change` function has led to the current call. */
-const enclosing = new AsyncLocalStorage<readonly Turn[]>()
+const enclosing = sharedByCopies('replica.turns', () => new AsyncLocalStorage<readonly Turn[]>())
 
 /**
  * Runs the writes of one record in one transaction one after another. The row's lock does not separate them, so two

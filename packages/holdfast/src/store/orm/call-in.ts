@@ -6,6 +6,7 @@ import type { Membership } from '../engine/engine.ts'
 import { sharedByCopies } from '../engine/shared-by-copies.ts'
 import { finished, StatementPromise, unwrap } from '../engine/statement-promise.ts'
 import type { AnyTransaction, Store, Transaction } from '../store.ts'
+import { runWithin } from '../transaction/enclosing-scope.ts'
 import { JoinedScope } from '../transaction/joined-scope.ts'
 import type { OwnScope } from '../transaction/own-scope.ts'
 import { checkSchemaVersion } from '../transaction/schema-check.ts'
@@ -102,11 +103,14 @@ export function checkAlone(subject: string, store: Store, hf: HasStore): void {
 
 async function runAlone<T>(
   hf: HasStore,
-  { subject, store, mayLackTables }: CallOptions,
+  { subject, store, mayLackTables, hasCallback }: CallOptions,
   work: Body<Transaction, T>,
 ): Promise<T> {
   checkAlone(subject, store, hf)
-  return store.transaction(async (tx) => work(tx), { isolation: 'read-committed', mayLackTables })
+  return store.transaction(async (tx) => (hasCallback ? runWithin(tx, () => work(tx)) : work(tx)), {
+    isolation: 'read-committed',
+    mayLackTables,
+  })
 }
 
 /**

@@ -1,5 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { sharedByCopies } from '../engine/shared-by-copies.ts'
+import type { Transaction } from '../store.ts'
 import type { OwnScope } from './own-scope.ts'
 
 const callbacks = sharedByCopies('callbacks', () => new AsyncLocalStorage<readonly OwnScope[] | undefined>())
@@ -9,6 +10,11 @@ const callbacks = sharedByCopies('callbacks', () => new AsyncLocalStorage<readon
  */
 export function runAsCallbackOf<T>(scopes: readonly OwnScope[] | undefined, run: () => T): T {
   return callbacks.getStore() === scopes ? run() : callbacks.run(scopes, run)
+}
+
+/** Runs code that calls the application inside `tx`, a transaction that Holdfast has opened for its own statements. */
+export function runWithin<T>(tx: Transaction, run: () => T): T {
+  return callbacks.run([...enclosingScopes(), tx as Transaction & OwnScope], run)
 }
 
 /** Returns the open transactions whose callbacks have led to this call, on any database. */

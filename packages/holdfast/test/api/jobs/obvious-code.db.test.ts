@@ -1,12 +1,19 @@
 /** The first program that comes to mind must give the right result, or be refused before it commits. */
-import type { JobDefinition, OwnTransaction } from 'holdfast'
+import { HoldfastError, type JobDefinition, type OwnTransaction } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'
-import { mergeVersioned } from 'holdfast/lock'
+import { callStep, sagaStep } from 'holdfast/http'
+import { fence, mergeVersioned } from 'holdfast/lock'
+import { createReplica } from 'holdfast/replica'
 import { advance } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
 import { storeKinds } from '#support/stores'
 import { freshShop, record } from '../messages/shop.ts'
+
+const through =
+  (route: (request: Request) => Promise<Response>): typeof fetch =>
+  (url, init) =>
+    route(new Request(url, init))
 
 describe.each(storeKinds)('on %s', (kind) => {
   it.each(['job', 'step'])('a %s cannot skip a write by passing its key to once twice', async (form) => {
@@ -173,6 +180,70 @@ describe.each(storeKinds)('on %s', (kind) => {
     await hf.worker([job]).start()
     await expect(job.run()).rejects.toThrow('its own id')
   })
+
+  it.each([
+    ['another input', 'http://shop/reserve', 'jam'],
+    ['another route', 'http://shop/charge', 'tea'],
+  ])('a step cannot skip a call by repeating callStep with %s', async (_, url, input) => {
+    const { hf, effects } = await freshShop(kind)
+    const fetch = through(sagaStep(hf, { do: (tx, item) => record(tx, String(item)) }))
+    const order = hf.saga('order', (s) =>
+      s.step('items', async ({ caller, step, epoch }) => {
+        const call = { saga: caller, step, epoch, phase: 'do', input: 'tea', fetch } as const
+        for (const _repeat of [1, 2]) await callStep('http://shop/reserve', call)
+        await callStep(url, { ...call, step: 'own name', input: 'rum' })
+        await callStep(url, { ...call, input })
+      }),
+    )
+    await hf.worker([order]).start()
+    await expect(order.run()).rejects.toThrow('its own step name')
+    expect(await effects()).toEqual(['tea', 'rum'])
+  })
+
+  it("a participant does not pass on another step's refusal as its own", async () => {
+    const [outer, inner] = [await freshShop(kind), await freshShop('sqlite')]
+    const call = (route: (request: Request) => Promise<Response>) =>
+      callStep('http://shop/a', { saga: 's', step: 'a', phase: 'do', epoch: 1n, fetch: through(route) })
+    const refusing = sagaStep(inner.hf, {
+      do: () => Promise.reject(new HoldfastError('STEP_REFUSED', { reason: 'no' })),
+    })
+    await expect(call(sagaStep(outer.hf, { do: () => call(refusing) }))).rejects.toMatchObject({
+      outcome: 'unknown',
+    })
+  })
+
+  it('a stale holder cannot commit by catching the error of fence', async () => {
+    const { hf, effects } = await freshShop(kind)
+    const write = (token: bigint) =>
+      hf.transaction(async (tx) => {
+        await record(tx, `token ${token}`)
+        await fence(hf, tx, { resource: 'r', token, holder: 'h' }).catch(() => {})
+      })
+    await write(2n)
+    await expect(write(1n)).rejects.toThrow()
+    expect(await effects()).toEqual(['token 2'])
+  })
+
+  it.each(['update', 'mergeVersioned'])(
+    'the callback of %s cannot commit a write by itself',
+    async (form) => {
+      const { hf, effects } = await freshShop(kind)
+      await hf.transaction((tx) => tx.execute('create table dish as select 1 as id, 1 as version'))
+      const replica = createReplica(hf, {
+        id: 'a',
+        members: ['a'],
+        collections: { dish: { merge: 'last-writer-wins' } },
+      })
+      const change = () =>
+        hf.transaction((tx) => record(tx, 'written'), { timeoutMs: 5_000 }).then(() => ({}))
+      const changed =
+        form === 'update'
+          ? replica.update(hf, 'dish', 'a', change)
+          : mergeVersioned(hf, 'dish', { id: 1 }, change)
+      await expect(changed).rejects.toThrow('a transaction is already open here')
+      expect(await effects()).toEqual([])
+    },
+  )
 
   it('lockRows refuses a list, which would lock nothing', async () => {
     const { hf } = await freshShop(kind)

@@ -134,7 +134,6 @@ describe.each(variants)('$version $name on $driver with $options', (setup) => {
           expect(await started.signal(tx, 'go', 1)).toBe(true)
           expect(await started.cancel(tx)).toBe(true)
           await fence(hf, tx, token(2n))
-          await expect(outcome(() => fence(hf, tx, token(1n)))).rejects.toMatchObject({ code: 'STALE_FENCE' })
           expect(await lockRows(hf, tx, 'item', { id: 1 })).toMatchObject([{ id: 1 }])
           expect(await updateVersioned(hf, tx, 'item', { id: 1 }, 1n, { note: 'a' })).toBe('2')
           await expect(
@@ -199,6 +198,18 @@ describe.each(variants)('$version $name on $driver with $options', (setup) => {
 
       // An adapter with only the public interface cannot delay the COMMIT of the application.
       if (isOwn && name === 'custom') return
+
+      it('does not commit after a stale fence, even if the error is caught', async () => {
+        await hf.transaction((tx) => fence(hf, tx, token(2n)))
+        let error: unknown
+        const ended = withItem(async (tx) => {
+          error = await outcome(() => fence(hf, tx, token(1n))).catch((caught) => caught)
+        })
+        await Promise.allSettled([ended])
+        expect(error).toMatchObject({ code: 'STALE_FENCE' })
+        // Holdfast cannot see the COMMIT of a library that it does not know.
+        expect(await count('item')).toBe(isOwn && name === 'custom' ? 1 : 0)
+      })
 
       it('does not commit a refused versioned update, even if the error is caught', async () => {
         await db.raw(db.root, "insert into item (id, note) values (2, 'same'), (3, 'same')")

@@ -8,6 +8,7 @@ import { type Evidence, LostConnections } from '../../../primitives/callback/bla
 import { runForRequest } from '../../../primitives/callback/run-application-code.ts'
 import { applicationTx } from '../../../store/orm/application-tx.ts'
 import type { BegunTransaction } from '../../../store/store.ts'
+import { isAnswer } from '../errors.ts'
 import { isOutage } from '../outage.ts'
 import type { Participant, StepContext } from '../participant.ts'
 import { isForward, type StepPhase } from '../step.ts'
@@ -117,11 +118,21 @@ async function performRequest(
       participant.transaction(
         call,
         (tx, context) =>
-          supervisor.call([tx], () => handler(applicationTx(tx), input, context as StepContext<never>)),
+          supervisor
+            .call([tx], () => handler(applicationTx(tx), input, context as StepContext<never>))
+            .catch(disownAnswer),
         supervisor.limits,
       ),
     evidence,
   )
+}
+
+/** The refusal that `callStep` has received does not say that this step had no effect. */
+function disownAnswer(error: unknown): never {
+  if (!isHoldfastError(error, 'STEP_REFUSED') || !isAnswer(error)) throw error
+  throw new Error('another step was refused; to refuse this one, throw your own STEP_REFUSED', {
+    cause: error,
+  })
 }
 
 async function readInput(

@@ -16,6 +16,7 @@ import { type HttpAnswer, type NoAnswerError, postJson } from '../../../primitiv
 import { remoteCallEntries } from '../call-options.ts'
 import { isOutOfOrderCode } from '../errors.ts'
 import type { StepOutcome } from '../participant.ts'
+import { sendDistinct } from '../repeated-calls.ts'
 import { describeStepCall, type StepCall } from '../step.ts'
 import { decodeAnswer, refusalFrom, type StepAnswer } from '../step-answer.ts'
 import { errorIn, httpFailure, noHttpAnswer } from '../unanswered.ts'
@@ -68,7 +69,10 @@ export async function callStep<Result = unknown>(
   checkArguments('callStep', isUrl('url', url), isObject('options', options))
   const call = resolveOptions('callStep', Options, options)
   const inputJson = encodeJson(`input of ${describeStepCall(call)}`, call.input, 100_000_000)
-  return decodeAnswer(call, await sendHttpStep(url, inputJson, call), options.schema)
+  const answer = await sendDistinct('callStep', { url, call, inputJson }, () =>
+    sendHttpStep(url, inputJson, call),
+  )
+  return decodeAnswer(call, answer, options.schema)
 }
 
 /** Like `callStep`, with the input and the result as JSON text. */

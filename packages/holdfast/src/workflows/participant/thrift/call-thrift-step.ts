@@ -10,6 +10,7 @@ import { isOutOfOrderCode } from '../errors.ts'
 import type { CallStepOptions } from '../http/call-step.ts'
 import { invalidCall } from '../http/wire.ts'
 import type { StepOutcome } from '../participant.ts'
+import { sendDistinct } from '../repeated-calls.ts'
 import { describeStepCall } from '../step.ts'
 import { decodeAnswer, refusalFrom, type StepAnswer } from '../step-answer.ts'
 import { thriftFailure } from '../unanswered.ts'
@@ -59,7 +60,10 @@ export async function callThriftStep<Result = unknown>(
 ): Promise<StepOutcome<Result>> {
   const resolved = resolveOptions('callThriftStep', Options, options)
   const inputJson = encodeJson(`input of ${describeStepCall(resolved)}`, resolved.input, 100_000_000)
-  return decodeAnswer(resolved, await sendThriftStep(url, inputJson, resolved), options.schema)
+  const answer = await sendDistinct('callThriftStep', { url: url, call: resolved, inputJson }, () =>
+    sendThriftStep(url, inputJson, resolved),
+  )
+  return decodeAnswer(resolved, answer, options.schema)
 }
 
 /** Like `callThriftStep`, with the input and the result as JSON text. */

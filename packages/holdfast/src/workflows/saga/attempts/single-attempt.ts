@@ -1,7 +1,8 @@
-import { AsyncLocalStorage } from 'node:async_hooks'
+import type { AsyncLocalStorage } from 'node:async_hooks'
 import { channels } from '../../../core/diagnostics/channels.ts'
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
+import { runningAttempt } from '../../participant/repeated-calls.ts'
 import { forwardOf, idempotencyKey } from '../../participant/step.ts'
 import { isNotApplied } from './retry-policy.ts'
 
@@ -65,7 +66,7 @@ class RunningStep {
   }
 }
 
-export const runningStep = new AsyncLocalStorage<RunningStep>()
+export const runningStep = runningAttempt as AsyncLocalStorage<RunningStep>
 
 interface AttemptLimits {
   readonly timeoutMs: number
