@@ -279,7 +279,9 @@ describe.each(storeKinds)('on %s', (kind) => {
       tags: ['hot', 'red'],
     })
     expect((await merge((dish) => structuredClone(dish))).version).toBe('2')
-    // A change in place reaches the update, which refuses a list for this column.
-    await expect(merge((dish) => (dish.tags.push('new') ? dish : {}))).rejects.toThrow('"tags"')
+    // A change in place reaches the update. PostgreSQL has no list in a column of text.
+    const changed = merge((dish) => (dish.tags.push('new') ? dish : {}))
+    if (kind === 'sqlite') expect((await changed).version).toBe('3')
+    else await expect(changed).rejects.toThrow('"tags"')
   })
 })
