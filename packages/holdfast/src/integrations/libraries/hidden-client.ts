@@ -34,7 +34,8 @@ function noteBegins(client: { query: unknown }): void {
   watched.add(client)
   const original = originalOf(client, 'query')
   client.query = (...given: unknown[]) => {
-    const clients = /^begin$/i.test(String(textOf(given[0]))) ? begun.getStore() : undefined
+    // The idle limit may already be appended.
+    const clients = /^begin(?:$|; set local )/i.test(String(textOf(given[0]))) ? begun.getStore() : undefined
     if (clients !== undefined && clients.length < 2) clients.push(client)
     return original(client, given)
   }
