@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { cachedPackage } from './cached-package.ts'
+import { cachedPackage } from './packages/cached-package.ts'
 
 /** The timeout for hooks that call `nodeBinary`, which may download Node. */
 export const INSTALL_MS = 300_000

@@ -4,8 +4,8 @@ import { endLeases } from '#support/leases'
 import { freshPool } from '#support/postgres'
 import { startFixture } from '#support/process'
 import { openSqlite } from '#support/sqlite'
-import { standingClock } from '#support/standing-clock'
 import { postgres, sqlite } from '#support/store-engines'
+import { standingClock } from '#support/time/standing-clock'
 import { until } from '#support/wait'
 import {
   type KeepLeasesOptions,

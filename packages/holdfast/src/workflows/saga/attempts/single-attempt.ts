@@ -4,6 +4,7 @@ import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
 import { runningAttempt } from '../../participant/repeated-calls.ts'
 import { forwardOf, idempotencyKey } from '../../participant/step.ts'
+import type { Attempt } from './late-attempts.ts'
 import { isNotApplied } from './retry-policy.ts'
 
 export interface AttemptContext {
@@ -109,6 +110,13 @@ export async function attemptOnce<T>(
   } finally {
     signal.removeEventListener('abort', onAbort)
   }
+}
+
+/** An attempt that has begun before its retry loop. See execution/first-attempt.ts. */
+export interface BegunAttempt extends Attempt, Pick<AttemptContext, 'step'> {
+  /** Settles like `attemptOnce`. */
+  readonly ended: Promise<unknown>
+  abort(reason: unknown): void
 }
 
 /** An attempt with its time limit. See `attemptOnce`. */

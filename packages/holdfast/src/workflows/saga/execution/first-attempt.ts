@@ -8,8 +8,13 @@
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { decodeResult } from '../../../core/validation/codec.ts'
 import { idempotencyKey } from '../../participant/step.ts'
-import { type Attempt, attemptKey, hasLateAttempts, lateAttempts } from '../attempts/late-attempts.ts'
-import { type AttemptContext, type AttemptSubject, SingleAttempt } from '../attempts/single-attempt.ts'
+import { attemptKey, hasLateAttempts, lateAttempts } from '../attempts/late-attempts.ts'
+import {
+  type AttemptContext,
+  type AttemptSubject,
+  type BegunAttempt,
+  SingleAttempt,
+} from '../attempts/single-attempt.ts'
 import type { JobWork } from '../job-context.ts'
 import { begunJobRow, type CallRow, JOB_CALL, STAGE } from '../journal/rows.ts'
 import { encodeStepResult } from '../journal/value.ts'
@@ -51,7 +56,7 @@ export async function runFirstAttempt(run: SagaRun, job: JobWork, execute: () =>
 }
 
 /** Computes its key and its signal only if the job, or the retry loop, asks for them. */
-export class FirstAttempt implements AttemptSubject, AttemptContext, Attempt {
+class FirstAttempt implements AttemptSubject, AttemptContext, BegunAttempt {
   readonly step = JOB_CALL.step
   readonly phase = 'do'
   readonly attempt = 1
@@ -89,7 +94,6 @@ export class FirstAttempt implements AttemptSubject, AttemptContext, Attempt {
     return this.#single.signal
   }
 
-  /** Settles like `attemptOnce`. */
   get ended(): Promise<string | null> {
     return this.#single.ended
   }

@@ -16,6 +16,7 @@ import {
   type ResolvedPolicy,
   retryDelayMs,
 } from '../attempts/retry-policy.ts'
+import type { BegunAttempt } from '../attempts/single-attempt.ts'
 import {
   AbortedError,
   type AttemptContext,
@@ -28,7 +29,6 @@ import { withFailedAttempt } from '../journal/failed-attempts.ts'
 import { type CallRow, PLAIN_KINDS, STAGE } from '../journal/rows.ts'
 import { never } from './active-calls.ts'
 import { EarlierAttempts } from './earlier-attempts.ts'
-import type { FirstAttempt } from './first-attempt.ts'
 import { retryStatement } from './retry-statement.ts'
 import type { SagaRun } from './saga-run.ts'
 import { REPLAYED } from './timeline.ts'
@@ -180,7 +180,7 @@ type AttemptOutcome<T> = { value: T } | { error: unknown; unknown: boolean; coun
 /** Returns undefined if the job has made no attempt before its retry loop. */
 function outcomeOfFirst<T>(
   run: SagaRun,
-  first: FirstAttempt | undefined,
+  first: BegunAttempt | undefined,
 ): Promise<AttemptOutcome<T>> | undefined {
   return first?.ended.then(
     (value) => ({ value: value as T }),

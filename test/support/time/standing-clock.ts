@@ -1,9 +1,9 @@
 import { onTestFinished, vi } from 'vitest'
-import type { Clock } from '../../packages/holdfast/src/core/time/clock.ts'
-import { postgresDialect } from '../../packages/holdfast/src/store/postgres/postgres-dialect.ts'
-import { sql } from '../../packages/holdfast/src/store/sql/sql.ts'
-import { sqliteDialect } from '../../packages/holdfast/src/store/sqlite/sqlite-dialect.ts'
-import { manualClock } from './manual-clock.ts'
+import type { Clock } from '../../../packages/holdfast/src/core/time/clock.ts'
+import { postgresDialect } from '../../../packages/holdfast/src/store/postgres/postgres-dialect.ts'
+import { sql } from '../../../packages/holdfast/src/store/sql/sql.ts'
+import { sqliteDialect } from '../../../packages/holdfast/src/store/sqlite/sqlite-dialect.ts'
+import { manualClock } from '../manual-clock.ts'
 
 const TICK_MS = 10
 
