@@ -53,7 +53,7 @@ export const bench: Bench = {
       rows: toRows(samples),
       targets: chosen.flatMap(({ name, secondsMax, runsMax }) => [
         atMost(`hunt.${name}.seconds`, of('duration', name), secondsMax),
-        atMost(`hunt.${name}.runs`, of('runs of the search', name), runsMax),
+        atMost(`hunt.${name}.runs`, of('runs of the search', name) + of('runs for remedies', name), runsMax),
         atLeast(`hunt.${name}.foundPercent`, of('found', name), 100),
         atMost(`hunt.${name}.falseAlarms`, of('false alarms', name), 0),
       ]),

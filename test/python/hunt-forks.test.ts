@@ -21,6 +21,8 @@ it('keeps the login and the host of a test, sees any client and jobs, and repeat
     'POST /withdraw',
   ])
   expect(err).toMatch(/NO VERDICT: .*test_thread#1 hands work to another thread.*--serve/)
+  // The test itself has made that call as recorded, so the other tests would not help.
+  expect(err).not.toContain('running the tests again')
   const repeat = `race ${races[0]?.file} --no-remedies --schedules 10 --store ${url}`
   expect(await run(repeat)).toMatchObject({
     code: 1,

@@ -6,6 +6,9 @@ import { project } from '../../packages/devtools/test/cli/hunt/project.ts'
 import { expectFourRaces, paymentStub, QUICK, shop } from '../../packages/devtools/test/cli/hunt/shops.ts'
 
 const env = { PATH: `${dirname(process.env.HOLDFAST_TEST_PYTHON ?? '')}${delimiter}${process.env.PATH}` }
+/** A process of this size leaves room for one image at a time. */
+const ONE_IMAGE =
+  'import resource, types\nresource.getrusage = lambda _: types.SimpleNamespace(ru_maxrss=2**45)'
 const FASTAPI = ['--serve', 'python -m uvicorn fastapi_shop:app --port $PORT', '--']
 
 it("finds the four races with Django's TestCase, and names their lines", async () => {
@@ -69,17 +72,53 @@ it('forks a test of FastAPI, with its event loop and the prepared statements of 
 
 it('runs the tests again for each batch of images, and tries remedies on forks', async () => {
   const { run, folder } = await shop()
-  // A process of this size leaves room for one image at a time.
-  writeFileSync(
-    folder.file('conftest.py'),
-    'import resource, types\nresource.getrusage = lambda _: types.SimpleNamespace(ru_maxrss=2**45)',
-  )
+  writeFileSync(folder.file('conftest.py'), ONE_IMAGE)
   const pytest = ['python', '-m', 'pytest', 'flask_forks.py', '-k', 'not thread']
   const { out, err, all } = await run(['hunt', '--json', '--', ...pytest], env)
   // Three runs for the first pass. The last also serves its remedies, and the other remedies need two more.
   expect(err.match(/to fork at 1 call/g), all).toHaveLength(5)
   const remedy = expect.stringContaining('FOR UPDATE in the transaction that writes')
   expect(JSON.parse(out).races, all).toMatchObject([{ remedy }, { remedy }, { remedy }])
+})
+
+it('gives up a further run of the tests when the time limit expires', async () => {
+  const { run, folder } = await shop()
+  // The recording and the first run for images start at once.
+  const hangsLater = `
+import time
+with open("starts.txt", "a") as starts:
+    starts.write(".")
+    if starts.tell() > 2:
+        time.sleep(3600)`
+  writeFileSync(folder.file('conftest.py'), ONE_IMAGE + hangsLater)
+  const pytest = ['python', '-m', 'pytest', 'flask_forks.py', '-k', 'not thread']
+  const { out, all } = await run([...QUICK, '--seconds', '6', '--', ...pytest], env)
+  expect(JSON.parse(out).notSearched, all).toMatchObject([{ text: 'not finished in time' }])
+})
+
+it('runs all tests again if a call needs an earlier test, and does not repeat the runs of a known race', async () => {
+  const { run, folder } = await shop()
+  writeFileSync(
+    folder.file('test_order.py'),
+    `import flask_forks
+from flask_forks import app, decrement
+
+for name in "ab":
+    app.post(f"/{name}", endpoint=name)(lambda: decrement("account", "balance") if flask_forks.user else ({}, 401))
+
+def test_sign_in():
+    flask_forks.user = "ada"
+
+def test_calls():
+    for name in "ab":
+        app.test_client().post(f"/{name}")
+`,
+  )
+  const { out, err, all } = await run([...QUICK, '--', 'python', '-m', 'pytest', 'test_order.py'], env)
+  const { races, runs } = JSON.parse(out)
+  expect(err).toContain('running the tests again')
+  expect(races, all).toHaveLength(1)
+  expect(runs.firstPass).toBeLessThanOrEqual(27)
 })
 
 it('sees no deadlock, and has no verdict, if a fork ends with a write that it never commits', async () => {

@@ -41,7 +41,7 @@ export interface ConfirmOptions extends RacesOptions {
 export interface SearchProgress {
   readonly done: number
   readonly left: number
-  /** The time that the search has taken, without the starts of the application. */
+  /** The time that the search has taken, without the first start of the application. */
   readonly seconds: number
 }
 
@@ -57,6 +57,8 @@ const REMEDY_SHARE = 0.2
 /** Each part of the deeper search gets this share of the runs of the first pass, but at least `minRuns`. */
 const DEEPER = { share: 0.1, minRuns: 20, schedules: 24 }
 const START_MS = 60_000
+/** A start is given up a little after the time limit, so that its jobs count as unfinished and not as failed. */
+const LATE_MS = 100
 
 export class Confirmation {
   readonly runs: RunCounts = { firstPass: 0, deeper: 0, remedies: 0 }
@@ -68,9 +70,8 @@ export class Confirmation {
   readonly #races: Races
   /** The jobs that the deeper search has yet to explore, if the user has asked for more schedules. */
   #unexplored: Set<Job> | undefined
-  #spentMs = 0
-  /** When the current host became ready. */
-  #readyMs: number | undefined
+  /** When the first host became ready. Later starts count against the time limit. */
+  #beganMs: number | undefined
 
   constructor(
     project: Project,
@@ -94,18 +95,17 @@ export class Confirmation {
   async run(): Promise<void> {
     const { signal, progress } = this.#options
     const { exitCode, durationMs } = this.#recording
-    const startMs = START_MS + (exitCode === undefined ? Math.min(durationMs, START_MS) : 2 * durationMs)
+    const longestMs = START_MS + (exitCode === undefined ? Math.min(durationMs, START_MS) : 2 * durationMs)
     for (let isFirst = true; this.#secondsLeft() > 0; isFirst = false) {
       const jobs = this.#waitingJobs()
       if (jobs[0] === undefined) return
       const [entry, [call]] = [this.#entryFor(jobs, isFirst), jobs[0].example]
       progress(startingText(entry))
+      const startMs = isFirst ? longestMs : Math.min(longestMs, this.#secondsLeft() * 1_000 + LATE_MS)
       const options = { entry, startMs, signal, probe: call.request, recorded: call.database }
-      await withHost(this.#project, options, async (host) => {
-        this.#readyMs = performance.now()
-        await this.#useHost(host, entry)
-        this.#spentMs = this.#seconds() * 1_000
-        this.#readyMs = undefined
+      await withHost(this.#project, options, (host) => {
+        this.#beganMs ??= performance.now()
+        return this.#useHost(host, entry)
       })
     }
   }
@@ -185,7 +185,8 @@ export class Confirmation {
       ? this.#checkForCrash(host, entry, job)
       : this.#firstSearch(host, entry, job, isOwn))
     const hasFailed = result.kind === 'unknown' && job.searchedAt === undefined
-    job.entries = hasFailed ? rest : []
+    const isHopeless = job.example.every((call) => host.isAsRecorded(call))
+    job.entries = hasFailed && !isHopeless ? rest : []
     // The first reason says more than the failure of a fallback entry.
     if (!hasFailed || (isOwn && job.result === undefined)) job.result = result
     return isOwn || !hasFailed
@@ -283,7 +284,7 @@ export class Confirmation {
   }
 
   #seconds(): number {
-    return (this.#spentMs + (this.#readyMs === undefined ? 0 : performance.now() - this.#readyMs)) / 1_000
+    return this.#beganMs === undefined ? 0 : (performance.now() - this.#beganMs) / 1_000
   }
 
   #secondsLeft(): number {

@@ -72,11 +72,18 @@ const REMOVAL = /^DELETE |(\b|_)(delete|destroy|(log|sign)[-_]?out|log[-_]?off)(
 /** These also name a withdrawal or an approval, so they count only if a row is deleted. */
 const AMBIGUOUS = /(\b|_)(remove|sign[-_]?off)(\b|_)/i
 
+export function withHarmlessRemovals(report: RaceReport, scenario: HuntScenario): RaceReport {
+  const all = findingsIn(report).map((one) => noteIfHarmless(one, scenario))
+  const [finding, ...others] = all.sort((a, b) => byHarm(a.harm, b.harm))
+  return { ...report, finding, others }
+}
+
 /** Makes it a note if the rows are right, and two deletes or sign-outs both report success. */
-export function withHarmlessRemovals(report: RaceReport, { actions }: HuntScenario): RaceReport {
+export function noteIfHarmless(finding: RaceFinding, { actions }: HuntScenario): RaceFinding {
+  const { harm, difference, deadlock, steps } = finding
   const names = actions.map(({ name }) => name.replace(/([a-z])([A-Z])/g, '$1 $2'))
   const deletes = ({ result }: ReportedStep) => result?.command === 'DELETE' && result.rowCount
-  const isHarmless = ({ harm, difference, deadlock, steps }: RaceFinding) =>
+  const isHarmless =
     names.every((name) => REMOVAL.test(name) || (AMBIGUOUS.test(name) && steps.some(deletes))) &&
     harm === 'status' &&
     deadlock === undefined &&
@@ -85,11 +92,7 @@ export function withHarmlessRemovals(report: RaceReport, { actions }: HuntScenar
         change.kind === 'result' &&
         !change.fields.some(({ path, is }) => path === 'status' && Number(is) >= 400),
     )
-  if (!findingsIn(report).some(isHarmless)) return report
-  const [finding, ...others] = findingsIn(report)
-    .map((one): RaceFinding => (isHarmless(one) ? { ...one, harm: 'body' } : one))
-    .sort((a, b) => byHarm(a.harm, b.harm))
-  return { ...report, finding, others }
+  return isHarmless ? { ...finding, harm: 'body' } : finding
 }
 
 export function huntFindingOf(

@@ -2,9 +2,12 @@
 import { totalmem } from 'node:os'
 import type { Action, RecordedCall, StopCondition } from './model.ts'
 
-const MAX_IMAGES = 64
-/** The part of the memory that the images may take, if none of them shares a page with another. */
+/** Each image is a process, and holds a socket. */
+const MAX_IMAGES = 256
+/** The part of the memory that the images may take. */
 const MEMORY_SHARE = 0.25
+/** The part of its pages that an image does not share with the others. A Django application had a quarter. */
+const OWN_SHARE = 1 / 3
 
 /** Returns the key of the next call of the same test. */
 export function imageAfter(key: string): string {
@@ -32,7 +35,7 @@ export function forkEntries(operations: readonly string[]): [StopCondition, Stop
 export function packImages(needs: readonly (readonly string[])[], calls: readonly RecordedCall[]): string[] {
   const bytes = calls.reduce((most, { memoryBytes }) => Math.max(most, memoryBytes ?? 0), 1)
   const memory = Math.min(totalmem(), process.constrainedMemory() || totalmem())
-  const limit = Math.min(MAX_IMAGES, (memory * MEMORY_SHARE) / bytes)
+  const limit = Math.min(MAX_IMAGES, (memory * MEMORY_SHARE) / (bytes * OWN_SHARE))
   const images = new Set(needs[0])
   for (const keys of needs)
     if (images.size + keys.filter((key) => !images.has(key)).length <= limit)

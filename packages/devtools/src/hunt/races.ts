@@ -5,7 +5,7 @@ import type { Accepted } from './accepted.ts'
 import type { Job, Searched } from './agenda.ts'
 import type { ConflictResult } from './cache.ts'
 import type { ConflictNames } from './conflicts/names.ts'
-import { findingsIn, type HuntFinding, huntFindingOf } from './finding.ts'
+import { findingsIn, type HuntFinding, huntFindingOf, noteIfHarmless } from './finding.ts'
 import { identify, originOf, racingUsesOf } from './identity.ts'
 import type { Project } from './launch.ts'
 import { minimize } from './minimize.ts'
@@ -49,7 +49,8 @@ export class Races {
   }
 
   isKnown(finding: RaceFinding, scenario: HuntScenario): boolean {
-    return identify([finding], originOf(scenario, this.#project.root)).some(({ id }) => this.#first.has(id))
+    const origin = originOf(scenario, this.#project.root)
+    return identify([noteIfHarmless(finding, scenario)], origin).some(({ id }) => this.#first.has(id))
   }
 
   foundOn(host: Host, id: string): RaceFinding | undefined {

@@ -4,6 +4,7 @@ import type { Trial } from './remedy/propose.ts'
 import { tryRemedies } from './remedy/try-remedies.ts'
 import { type RaceReport, wantsRemedies, withRemedies } from './report/report.ts'
 import { realNow } from './scheduler/real-time.ts'
+import { Execution } from './search/execution.ts'
 import { type Exploration, Explorer } from './search/explorer.ts'
 import { afterEarlierSearches } from './search/one-search-at-a-time.ts'
 import { ScheduleRunner } from './search/schedule-runner.ts'
@@ -50,7 +51,7 @@ export async function exploreOnce(race: Race, given: RaceOptions, trial?: Trial)
   return afterEarlierSearches(race.name, options.seconds * 1_000, async () => {
     const backend = await openPgBackend(race, options, trial)
     try {
-      const runner = new ScheduleRunner(race, options, backend)
+      const runner = new ScheduleRunner(race, backend, new Execution(race, options, backend))
       return await new Explorer(race.name, Object.keys(race.definition.tasks), options, runner, race).run()
     } finally {
       await backend.end()

@@ -150,6 +150,8 @@ export interface Race {
   readonly guesses?: (orders: readonly (readonly StepStatement[])[]) => readonly (readonly number[])[]
   /** @internal Set by `holdfast hunt`. No other schedules than `guesses` are searched. */
   readonly onlyGuesses?: boolean
+  /** @internal Set by `holdfast hunt`. No state outlives a run, so no extra run has to look for it. */
+  readonly isSteady?: boolean
   /** @internal Set by `holdfast hunt`. True for a `RaceFinding` that an earlier search has confirmed. */
   isKnown?(finding: object): boolean
   /** @internal Set by `holdfast hunt`. Ends the search as soon as the stored rows differ. */

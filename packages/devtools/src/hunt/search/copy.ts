@@ -75,6 +75,8 @@ export class Copy implements ProxyHandler {
   rival: Copy | undefined
   /** For each kind of request, whether it sends statements after its response. Both copies share this. */
   lingers = new Map<string, boolean>()
+  /** True if the process of each request ends with its response. */
+  isFork = false
   /** The writes of the latest request. */
   writes = new WriteLog()
   /** The keys that requests have claimed or counted in a cache in memory, each with the name of its cache. */
@@ -145,7 +147,7 @@ export class Copy implements ProxyHandler {
       const response = await this.#withFreePool(send)
       Object.assign(turn, { isAnswered: true, activeMs: performance.now() })
       await this.#endStandIns(turn, statusOf(response) < 400)
-      await this.#untilFinished(turn, this.lingers.get(kind) === false ? 0 : TRAIL_MS)
+      await this.#untilFinished(turn, this.#trailMs(kind))
       // A declined request does not show what a successful one does.
       if (!this.lingers.has(kind) && statusOf(response) === action.status) this.lingers.set(kind, false)
       const { session, ending: text } = treatment
@@ -182,7 +184,7 @@ export class Copy implements ProxyHandler {
       const response = await this.#withFreePool(send)
       ;[isAnswered, activeMs] = [true, performance.now()]
       for (;;) {
-        const quietMs = open().length > 0 ? LEFT_OPEN_MS : this.lingers.get(kind) === false ? 0 : TRAIL_MS
+        const quietMs = open().length > 0 ? LEFT_OPEN_MS : this.#trailMs(kind)
         const leftMs = activeMs + quietMs - performance.now()
         if (this.#busy === 0 && leftMs <= 0) break
         await this.#changed(this.#busy > 0 ? 100 : leftMs)
@@ -225,6 +227,11 @@ export class Copy implements ProxyHandler {
     if (other === undefined) this.#silencesMs.set(this.#kind, Math.max(usualMs, silentMs))
     const { min, max } = OUTSIDE_LOCK_MS
     return other !== undefined && other.task.pending.length > 0 && silentMs > Math.min(max, min + 2 * usualMs)
+  }
+
+  /** How long to wait for statements that follow the response. */
+  #trailMs(kind: string): number {
+    return this.isFork || this.lingers.get(kind) === false ? 0 : TRAIL_MS
   }
 
   #resume(): number {

@@ -12,7 +12,7 @@ import type { Session } from '../proxy/session.ts'
 import type { RowReader } from '../recorded-rows.ts'
 import { type Copy, POLLER_MS, type Relay } from './copy.ts'
 import { changedTables } from './crash-effects.ts'
-import { STALL_MS } from './rehearse.ts'
+import { STALL_MS } from './runs.ts'
 
 export interface Commit {
   readonly rows: DatabaseState

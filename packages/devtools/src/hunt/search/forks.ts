@@ -10,11 +10,12 @@
 import { messageOf } from 'holdfast/internal'
 import type { StepStatement } from '../../race/scheduler/task.ts'
 import { analyze, hasKind } from '../../sql/analyze.ts'
+import { shapesOf } from '../calls.ts'
 import type { AdapterChannel } from '../channel.ts'
 import { Clones } from '../clones.ts'
 import type { DatabaseState } from '../database-state.ts'
 import { type Launched, launch, orUndefinedAfter, type Project, signalAll } from '../launch.ts'
-import type { DatabaseAddress, HttpRequest, StopCondition } from '../model.ts'
+import type { DatabaseAddress, HttpRequest, RecordedCall, StopCondition } from '../model.ts'
 import { moved, type ObservedCall } from '../move.ts'
 import type { Response } from '../protocols/send.ts'
 import { PgProxy } from '../proxy/proxy.ts'
@@ -22,7 +23,7 @@ import type { SavedSession } from '../proxy/session.ts'
 import { statementOf } from '../proxy/statements.ts'
 import { RowReader } from '../recorded-rows.ts'
 import { Copy } from './copy.ts'
-import { STALL_MS } from './rehearse.ts'
+import { STALL_MS } from './runs.ts'
 import type { Server } from './searcher.ts'
 
 type Outcome = Omit<Response, 'bytes'> | { readonly problem: string }
@@ -47,6 +48,8 @@ interface Image extends ImageStart {
   readonly atMs: number
   /** The statements of the call as its test has made it, with the keys of this run. */
   readonly statements: StepStatement[]
+  /** The status that the test has got. */
+  status?: number
   readonly sessions: (SavedSession | undefined)[]
   /** The port of the connection that has sent each statement. */
   readonly senders: (number | undefined)[]
@@ -120,8 +123,8 @@ export class ForkedTests {
         image: (start: ImageStart) => this.#save(channel(), start),
         claim: ({ port, key, cache }: { port: number; key: string; cache: string }) =>
           void this.#copyAtPort.get(port)?.cacheKeys.set(key, cache),
-        passed: async (key: string) => {
-          markHeldSessions(this.#images.get(key) as Image)
+        passed: async ({ key, status }: { key: string; status: number }) => {
+          markHeldSessions(Object.assign(this.#images.get(key) as Image, { status }))
           this.#current.delete(channel())
           this.#missing.delete(key)
           if (this.#missing.size === 0) await new Promise(() => this.#pause(channel()))
@@ -175,6 +178,7 @@ export class ForkedTests {
       this.#proxies.push(proxy)
       const port = await proxy.route(database)
       copy.phase = 'frozen'
+      copy.isFork = true
       this.#copyAtPort.set(port, copy)
       return {
         copy,
@@ -240,6 +244,12 @@ export class ForkedTests {
       problem &&
       `the call ${key} ${problem} in a fork of its test. Threads do not survive a fork: use --serve`
     )
+  }
+
+  /** True if the test itself has made this call as it did in the recording. */
+  isAsRecorded(call: RecordedCall): boolean {
+    const image = this.#images.get(call.image ?? '')
+    return image?.status === call.status && shapesOf(call).every((one) => shapesOf(image).includes(one))
   }
 
   async #fork(image: Image, order: Order): Promise<Outcome> {

@@ -33,6 +33,7 @@ import {
   type HuntScenario,
   type Lane,
   type PairVerdict,
+  type RecordedCall,
   type RemedySearch,
   type StopCondition,
   type UsedDatabase,
@@ -58,6 +59,8 @@ export interface Host {
   checkCrash(scenario: CrashScenario, isThorough?: boolean): Promise<CrashVerdict>
   /** Tries remedies for a finding. Returns undefined if no trial produced a result. */
   remedy(search: RemedySearch): Promise<string | undefined>
+  /** True if a forked test has made this call as recorded, and so does not need the tests before it. */
+  isAsRecorded(call: RecordedCall): boolean
   /** Repeats actions in the way that worked for the last search. */
   observe: Observe
   /** The secrets of the application's process, of this process, and of the project's `.env` files. */
@@ -139,6 +142,7 @@ export async function withHost<T>(
     return await use({
       secrets: [...((await call(async () => running[0]?.secrets())) ?? []), ...localSecrets(project)],
       observe: (scenario) => call((one) => one.observe(scenario)),
+      isAsRecorded: (call) => problem === undefined && forks?.isAsRecorded(call) === true,
       get isAlive() {
         return problem === undefined
       },

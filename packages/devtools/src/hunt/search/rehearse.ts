@@ -1,24 +1,17 @@
 /** Runs the actions of a scenario serially, to check that they still behave as in the recording. */
 
 import { messageOf } from 'holdfast/internal'
-import type { Snapshot } from '../../race/oracle/noise.ts'
-import { openPgBackend } from '../../race/postgres/pg-backend.ts'
-import { type Race, resolveRaceOptions } from '../../race/race.ts'
+import type { Race } from '../../race/race.ts'
 import type { Run } from '../../race/scheduler/run-record.ts'
-import type { Step } from '../../race/scheduler/task.ts'
-import { Execution } from '../../race/search/execution.ts'
-import { faultWithoutConcurrency } from '../../race/search/serial-faults.ts'
-import { chooseOf, type WorkUnit } from '../../race/search/work-unit.ts'
-import type { SqlCatalog } from '../../sql/catalog.ts'
 import { literalsOf, shapeOf } from '../../sql/format.ts'
 import { writtenTables } from '../calls.ts'
 import type { DatabaseState } from '../database-state.ts'
 import { type Action, digest, type HuntScenario, type PairVerdict } from '../model.ts'
 import { tablesMet } from '../uses.ts'
 import type { WriteLog } from '../write-log.ts'
+import { type PairRun, type RunPair, withRuns } from './runs.ts'
 import type { Search } from './search.ts'
 
-export const STALL_MS = 10_000
 const UNAUTHORIZED = 401
 
 export type Declined = Exclude<PairVerdict, { kind: 'searched' }> & {
@@ -49,41 +42,6 @@ export interface PreparedRace extends Race {
   readonly state: DatabaseState
   /** Returns the writes of both actions in the latest run. */
   writes(): readonly WriteLog[]
-}
-
-export interface PairRun {
-  readonly results: Run['results']
-  readonly steps: readonly Step[]
-  /** The statements of the first and of the second action. */
-  readonly sent: readonly [readonly Step[], readonly Step[]]
-  readonly catalog: SqlCatalog
-  readonly snapshot: Snapshot
-  /** True after a deadlock, or if a transaction or a lock has stayed open. */
-  readonly isFaulty: boolean
-}
-
-/** Runs a serial order, or another schedule. */
-export type RunPair = (unit: number[] | WorkUnit) => Promise<PairRun>
-
-export async function withRuns<T>(race: Race, use: (run: RunPair) => Promise<T>): Promise<T> {
-  const options = resolveRaceOptions('hunt', { stallTimeoutMs: STALL_MS })
-  const [a, b] = Object.keys(race.definition.tasks)
-  const backend = await openPgBackend(race, options)
-  try {
-    const execution = new Execution(race, options, backend)
-    return await use(async (given) => {
-      const unit: WorkUnit = Array.isArray(given) ? { kind: 'serial', order: given, draw: 0 } : given
-      const executed = await execution.run(chooseOf(unit, []))
-      const { run, snapshot } = executed
-      const { results, steps } = run
-      const isFaulty = (run.deadlock ?? faultWithoutConcurrency(['A', 'B'], executed)) !== undefined
-      const sentBy = (name?: string): Step[] =>
-        steps.filter(({ task, kind }) => task === name && kind === 'statement')
-      return { results, steps, sent: [sentBy(a), sentBy(b)], catalog: backend.catalog(), snapshot, isFaulty }
-    })
-  } finally {
-    await backend.end()
-  }
 }
 
 /**

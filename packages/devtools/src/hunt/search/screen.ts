@@ -3,16 +3,17 @@
  * explorer, which learns what varies by chance and confirms. A needless suspect costs runs, but cannot report a race.
  */
 import { isDeepStrictEqual } from 'node:util'
+import { isMarked } from '../../race/oracle/generated-value-names.ts'
 import { statusClassOf } from '../../race/oracle/harm.ts'
 import { learnNoise } from '../../race/oracle/learn-noise.ts'
 import { Noise, type Snapshot } from '../../race/oracle/noise.ts'
 import type { StepStatement } from '../../race/scheduler/task.ts'
 import { writesRows } from '../../sql/analyze.ts'
-import { shapesOf } from '../calls.ts'
+import { grouped, shapesOf } from '../calls.ts'
 import { type Split, splitsOf } from '../conflicts/splits.ts'
 import type { DatabaseState } from '../database-state.ts'
 import { usesOf } from '../uses.ts'
-import type { PairRun, RunPair } from './rehearse.ts'
+import type { PairRun, RunPair } from './runs.ts'
 import type { Search } from './search.ts'
 
 /** The task that takes each of the first steps. The last of them then runs to its end. */
@@ -141,7 +142,10 @@ function rivalOf(task: Task): Task {
 /** True if the runs differ only in times, and in generated values that no other run has seen. */
 function endsAlike(serial: Snapshot, split: Snapshot, known: string): boolean {
   if (!isDeepStrictEqual(serial.errors, split.errors)) return false
-  const { unexplained, differences } = learnNoise(new Noise(), serial, split, ['A', 'B'])
+  const { unexplained, differences } = learnNoise(new Noise(), ...withoutEqualTables(serial, split), [
+    'A',
+    'B',
+  ])
   return (
     unexplained === undefined &&
     differences.every(
@@ -149,6 +153,18 @@ function endsAlike(serial: Snapshot, split: Snapshot, known: string): boolean {
         kind === 'time' || (one.length === other.length && GENERATED.test(other) && !known.includes(other)),
     )
   )
+}
+
+/** Most rows are in tables that neither call writes, and comparing them would take longer than the run. */
+function withoutEqualTables(one: Snapshot, other: Snapshot): [Snapshot, Snapshot] {
+  const [ours, theirs] = [grouped(one.rows, ({ t }) => t), grouped(other.rows, ({ t }) => t)]
+  const equal = [...ours].flatMap(([table, rows]) => {
+    const text = JSON.stringify(rows)
+    // The name of a generated id depends on all rows that hold it.
+    return !isMarked(text) && text === JSON.stringify(theirs.get(table)) ? table : []
+  })
+  const rest = (run: Snapshot) => ({ ...run, rows: run.rows.filter(({ t }) => !equal.includes(t)) })
+  return [rest(one), rest(other)]
 }
 
 function succeeds({ returned }: Snapshot): boolean {

@@ -9,16 +9,11 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import { isHoldfastError, messageOf } from 'holdfast/internal'
-import { exploreOnce } from '../../race/explore.ts'
 import type { Interception } from '../../race/postgres/enqueue-query.ts'
 import { resolveRaceOptions } from '../../race/race.ts'
-import { type Proposal, propose } from '../../race/remedy/propose.ts'
-import { tryRemedies } from '../../race/remedy/try-remedies.ts'
 import { headline } from '../../race/report/difference-text.ts'
-import { type RemedyResult, recommended } from '../../race/report/remedy-result.ts'
-import { type RaceFinding, type RaceReport, wantsRemedies, withRemedies } from '../../race/report/report.ts'
+import type { RaceFinding } from '../../race/report/report.ts'
 import { realNow, wallClock } from '../../race/scheduler/real-time.ts'
-import type { StepStatement } from '../../race/scheduler/task.ts'
 import type { Exploration } from '../../race/search/explorer.ts'
 import { CACHE_MS } from '../../race/search/schedule-runner.ts'
 import { accessesOf } from '../../sql/accesses.ts'
@@ -40,22 +35,14 @@ import type { Response } from '../protocols/send.ts'
 import { connectTo, storeOf } from '../proxy/upstream.ts'
 import { RowReader } from '../recorded-rows.ts'
 import { usesOf } from '../uses.ts'
-import { inLanguageOf } from '../wording.ts'
 import { plainResponse, plainRow } from './compared.ts'
 import type { Copy } from './copy.ts'
 import { type CrashVerdict, checkCrash } from './crash-check.ts'
 import { Replayer } from './crash-replayer.ts'
-import {
-  type Declined,
-  observe,
-  type PreparedRace,
-  type RunPair,
-  rehearse,
-  STALL_MS,
-  unknown,
-  withRuns,
-} from './rehearse.ts'
-import { type Schedule, screen, splitSchedulesOf } from './screen.ts'
+import { type Declined, observe, type PreparedRace, rehearse, unknown } from './rehearse.ts'
+import { type Explored, firstRemedy, LIKELY_SCHEDULES, withAllRemedies } from './remedies.ts'
+import { type Explore, type RunPair, STALL_MS, withRuns } from './runs.ts'
+import { type Schedule, screen } from './screen.ts'
 import type { Search } from './search.ts'
 import { RESPONSE, unstablePlaces, withoutPlaces } from './unstable.ts'
 
@@ -104,14 +91,15 @@ const FORK_SETTINGS = ['recorded clock', 'looping clock', 'warm cache'] as const
 type Setting = (typeof SETTINGS | typeof FORK_SETTINGS)[number]
 /** Longer than a second, so that serial runs still show which values depend on the time. */
 const LOOP_MS = 2_000
-
-/** Enough schedules for the likely races that need more than a split. */
-const LIKELY_SCHEDULES = 40
+/**
+ * The recorded clock of a fork starts so long after its image. Otherwise the rows that the test has just made would
+ * seem to be written by the first runs, and not by the later ones. It is enough for times in whole seconds.
+ */
+const AFTER_IMAGE_MS = 1_600
 
 interface Found extends Exploration {
   readonly scenario: HuntScenario
   readonly setting: Setting
-  readonly schedules: number | undefined
 }
 
 export class Searcher {
@@ -219,37 +207,8 @@ export class Searcher {
 
   /** Tries remedies until one removes the race. */
   async remedy({ finding, seconds }: RemedySearch): Promise<string | undefined> {
-    const { scenario, setting, schedules, ...found } = this.#found.get(finding) as Found
-    const { tasks, coverage } = found.report
-    const endMs = realNow() + seconds * 1_000
-    const race = await this.#prepare(scenario, setting)
-    const results: RemedyResult[] = []
-    for (const proposal of proposalsFor(finding, tasks, found.catalog)) {
-      const limits = {
-        schedules: 1_000_000,
-        seconds: coverage.seconds + (endMs - realNow()) / 1_000,
-        stallTimeoutMs: STALL_MS,
-      }
-      const tried = await tryRemedies(
-        {
-          ...race,
-          stopsEarly: true,
-          guesses: splitsOn(scenario, race.state),
-          onlyGuesses: schedules === undefined,
-        },
-        // A trial runs all its splits, even if they are fewer than those of the search.
-        { ...found, report: { ...found.report, finding: schedules ? finding : { ...finding, run: 0 } } },
-        limits,
-        (treated, options, trial) =>
-          exploreOnce(treated, { ...options, ...(schedules && { schedules }) }, trial),
-        [proposal],
-      )
-      results.push(...tried)
-      if (tried.some(({ result }) => result === 'removes')) break
-    }
-    return results.every(({ result }) => result === 'not tried')
-      ? undefined
-      : inLanguageOf(finding.steps, recommended(finding.advice, results))
+    const { scenario, setting, ...found } = this.#found.get(finding) as Found
+    return firstRemedy(await this.#prepare(scenario, setting), scenario, found, { finding, seconds })
   }
 
   async observe(scenario: HuntScenario): Promise<string[] | undefined> {
@@ -299,15 +258,26 @@ export class Searcher {
     for (const { copy } of [a, b]) copy.cacheKeys.clear()
     const race = await this.#prepare(scenario, setting)
     const overlaps = a.lanes?.overlaps
-    const screened = await this.#screen(race, search, setting, used)
-    if ('reason' in screened) return screened
-    const { suspects, notes, untested, hasRun, ...facts } = screened
-    const guesses = search.depth === 'splits' ? suspects : [...suspects, ...notes]
-    const explored =
-      guesses.length > 0 || search.depth === 'schedules'
-        ? await this.#explore(race, search, guesses, setting, endMs)
-        : { report: undefined, ignored: [], isComplete: true }
-    if ('reason' in explored) return explored
+    const searched = await withRuns(
+      race,
+      async (run, explore) => {
+        const screened = await this.#screen(race, run, search, setting, used)
+        if ('reason' in screened) return screened
+        const { suspects, notes } = screened
+        const guesses = search.depth === 'splits' ? suspects : [...suspects, ...notes]
+        if (guesses.length === 0 && search.depth !== 'schedules') return { screened }
+        const explored = await this.#explore({ race, run, explore }, search, guesses, endMs)
+        return 'reason' in explored ? explored : { screened, explored }
+      },
+      search.options,
+    )
+    if ('reason' in searched) return searched
+    const { suspects: _, notes, untested, hasRun, ...facts } = searched.screened
+    const { explored } = searched
+    const report = explored && (await withAllRemedies(race, scenario, explored))
+    if (explored !== undefined)
+      for (const one of findingsIn(explored.report))
+        this.#found.set(one, { ...explored.found, scenario, setting })
     const isOneProcess = (await this.#secondServer(scenario)) !== b
     if (isOneProcess && a.lanes?.overlaps === overlaps && hasRun)
       return {
@@ -319,53 +289,51 @@ export class Searcher {
       kind: 'searched',
       scenario,
       ...facts,
-      ...explored,
-      untested: [...untested, ...(explored.report?.untested ?? [])],
+      report,
+      isComplete: explored?.isComplete ?? true,
+      untested: [...untested, ...(report?.untested ?? [])],
       hasNotes: notes.length > 0,
       needsLogin: setting === 'new login',
       tables: [...new Set([...used, ...this.#cachedTables])],
       ignored: [
-        ...ignoredRemarks([...this.#unstableOf(scenario), ...explored.ignored]),
+        ...ignoredRemarks([...this.#unstableOf(scenario), ...(explored?.found.ignored ?? [])]),
         ...(isOneProcess ? [ONE_PROCESS] : []),
       ],
     }
   }
 
   /** Rehearses the actions, and runs their splits. */
-  #screen(race: PreparedRace, search: Search, setting: Setting, used: Set<string>) {
+  async #screen(race: PreparedRace, given: RunPair, search: Search, setting: Setting, used: Set<string>) {
     const actions = search.scenario.actions.map(digest)
     const twice = setting === 'no cache' && !actions.every((one) => this.#steady.has(one))
-    return withRuns(race, async (given) => {
-      const run: RunPair = async (unit) => {
-        const ran = await given(unit)
-        const tables = ran.sent
-          .flat()
-          .flatMap((step) => accessesOf(step, ran.catalog).map(({ table }) => table))
-        for (const table of used) if (!tables.includes(table)) this.#cachedTables.add(table)
-        for (const table of tables) used.add(table)
-        return ran
-      }
-      const rehearsal = await rehearse(race, run, search, twice)
-      if ('reason' in rehearsal) return rehearsal
-      if (twice) for (const one of actions) this.#steady.add(one)
-      const { orders, ...facts } = rehearsal
-      const [state, runs] = [{ ...race.state, catalog: orders[0].catalog }, this.runs]
-      const uses = orders.flatMap(
-        (one) => one?.sent.flatMap((statements) => usesOf({ statements, state })) ?? [],
-      )
-      const screened = await screen(run, orders, state, search)
-      return { ...facts, ...screened, statements: uses.map((use) => use.statement), hasRun: this.runs > runs }
-    })
+    const run: RunPair = async (unit) => {
+      const ran = await given(unit)
+      const tables = ran.sent
+        .flat()
+        .flatMap((step) => accessesOf(step, ran.catalog).map(({ table }) => table))
+      for (const table of used) if (!tables.includes(table)) this.#cachedTables.add(table)
+      for (const table of tables) used.add(table)
+      return ran
+    }
+    const rehearsal = await rehearse(race, run, search, twice)
+    if ('reason' in rehearsal) return rehearsal
+    if (twice) for (const one of actions) this.#steady.add(one)
+    const { orders, ...facts } = rehearsal
+    const [state, runs] = [{ ...race.state, catalog: orders[0].catalog }, this.runs]
+    const uses = orders.flatMap(
+      (one) => one?.sent.flatMap((statements) => usesOf({ statements, state })) ?? [],
+    )
+    const screened = await screen(run, orders, state, search)
+    return { ...facts, ...screened, statements: uses.map((use) => use.statement), hasRun: this.runs > runs }
   }
 
   /** Lets the explorer judge the guesses. With the depth `schedules`, it goes on with its own. */
   async #explore(
-    race: PreparedRace,
+    { race, run, explore }: { race: PreparedRace; run: RunPair; explore: Explore },
     search: Search,
     guesses: readonly Schedule[],
-    setting: Setting,
     endMs: number,
-  ): Promise<{ report: RaceReport; ignored: readonly string[]; isComplete: boolean } | Declined> {
+  ): Promise<(Explored & { isComplete: boolean }) | Declined> {
     const { scenario, isKnown } = search
     const [a, b] = this.#application.servers
     const options = resolveRaceOptions('hunt', {
@@ -375,10 +343,7 @@ export class Searcher {
       seconds: Math.max(1, (endMs - realNow()) / 1_000),
     })
     const onlyGuesses = search.depth !== 'schedules'
-    const found = await exploreOnce(
-      { ...race, guesses: () => guesses, onlyGuesses, ...(isKnown && { isKnown }) },
-      options,
-    )
+    const found = await explore({ guesses: () => guesses, onlyGuesses, ...(isKnown && { isKnown }) }, options)
     const report = withHarmlessRemovals(found.report, scenario)
     const { finding, coverage } = report
     if (finding?.anomaly === 'state outlives setup')
@@ -393,29 +358,16 @@ export class Searcher {
     // A search without a race proves little if a token has expired in the meantime, for example.
     const afterwards =
       finding === undefined || finding.harm === 'body'
-        ? await withRuns(race, (run) => rehearse(race, run, search, false))
+        ? await rehearse(race, run, search, false)
         : { untested: [] }
     if ('reason' in afterwards) return unknown(`after the search, ${afterwards.reason}`)
-    for (const one of findingsIn(report)) {
-      const schedules = one.preemptions > 1 ? Math.max(LIKELY_SCHEDULES, 2 * one.run) : undefined
-      this.#found.set(one, { ...found, scenario, setting, schedules })
-    }
-    const remedies =
-      wantsRemedies(report, options) && finding?.harm !== 'body'
-        ? await tryRemedies(
-            { ...race, guesses: splitsOn(scenario, race.state) },
-            found,
-            options,
-            exploreOnce,
-            finding && proposalsFor(finding, report.tasks, found.catalog),
-          )
-        : undefined
     const untested = [...report.untested, ...afterwards.untested]
     // Error responses are not failures here. `rehearse` has checked that they match the recording.
     const ok = finding === undefined && untested.length === 0
     return {
-      report: { ...(remedies ? withRemedies(report, remedies) : report), failing: [], untested, ok },
-      ignored: found.ignored,
+      found,
+      options,
+      report: { ...report, failing: [], untested, ok },
       isComplete: onlyGuesses || coverage.seconds < options.seconds || coverage.schedules >= LIKELY_SCHEDULES,
     }
   }
@@ -456,6 +408,8 @@ export class Searcher {
       },
       compared: ({ t, r }) => (unstable.has(t) ? [] : { t, r: withoutPlaces(plainRow(r), t, unstable) }),
       rejectsServerErrors: true,
+      // Each fork starts from the memory of its image.
+      isSteady: first.image !== undefined && !this.#application.hasOutside,
       remote: {
         intercept: (interception: Interception) => {
           for (const { copy } of servers) copy.interception = interception
@@ -490,7 +444,8 @@ export class Searcher {
     )
     const atMs = times.length === 0 ? scenario.atMs : Math.max(...times)
     if (setting === 'looping clock') return () => -Math.floor((wallClock() - atMs) / LOOP_MS) * LOOP_MS
-    const fixedMs = setting === 'recorded clock' ? atMs - wallClock() : 0
+    const startMs = times.length === 0 ? atMs : atMs + AFTER_IMAGE_MS
+    const fixedMs = setting === 'recorded clock' ? startMs - wallClock() : 0
     return () => {
       if (setting === 'advancing clock') this.#aheadMs += CACHE_MS
       return setting === 'advancing clock' ? this.#aheadMs : fixedMs
@@ -557,26 +512,6 @@ export class Searcher {
     this.#client ??= connectTo(this.#application.database)
     await writeDatabaseState(await this.#client, state, this.#cache)
   }
-}
-
-/** A remedy changes the steps, so a trial finds the splits in its own serial runs. */
-function splitsOn(
-  { actions: [a, b] }: HuntScenario,
-  state: DatabaseState,
-): NonNullable<PreparedRace['guesses']> {
-  const byTask = (steps: readonly StepStatement[] = []) =>
-    [steps.filter(({ task }) => task === 'A'), steps.filter(({ task }) => task === 'B')] as const
-  return ([forward, reversed]) =>
-    splitSchedulesOf([byTask(forward), byTask(reversed)], digest(a) === digest(b) ? [0] : [0, 1], state)
-}
-
-/** A version check would have to remove a column from the rows that the application receives. */
-function proposalsFor(...given: Parameters<typeof propose>): Proposal[] {
-  return propose(...given).map((proposal) =>
-    proposal.remedy === 'version check' && 'trials' in proposal
-      ? { remedy: proposal.remedy, reason: 'the proxy does not change rows' }
-      : proposal,
-  )
 }
 
 type SearchAttempt = Extract<PairVerdict, { kind: 'searched' }> | Declined

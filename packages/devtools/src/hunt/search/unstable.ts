@@ -6,7 +6,7 @@ import { learnNoise } from '../../race/oracle/learn-noise.ts'
 import { Noise, type Snapshot } from '../../race/oracle/noise.ts'
 import { mapLeaves } from '../../race/oracle/value-tree.ts'
 import type { Race } from '../../race/race.ts'
-import { withRuns } from './rehearse.ts'
+import { withRuns } from './runs.ts'
 
 const RUNS = 20
 /** The runs span more than a second, so that a value that depends on the second varies. */

@@ -22,12 +22,14 @@ interface ParsedTime {
 }
 
 const DATE_TIME = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(:\d\d(?:\.\d+)?)?\s?(Z|[+-]\d\d(?::?\d\d)?)?)?$/
+/** The basic format of ISO 8601, with or without its T, as in file names and URLs. */
+const COMPACT = /^(20\d\d)(\d\d)(\d\d)T?(\d\d)(\d\d)(\d\d)Z?$/
 const TIME = /^(\d\d):(\d\d):(\d\d(?:\.\d+)?)$/
 /** Seconds, milliseconds, microseconds and nanoseconds since 1970, for the years 2001 to 2286. */
 const SINCE_1970 = /^(\d{10})(?:(\d{3})(\d{3})?(\d{3})?)?(?:\.(\d+))?$/
 
 function parseTime(text: string): ParsedTime | undefined {
-  const dated = DATE_TIME.exec(text)
+  const dated = DATE_TIME.exec(text.replace(COMPACT, '$1-$2-$3T$4:$5:$6'))
   if (dated !== null) {
     const [, date, minutes = '00:00', seconds = ':00', zone = 'Z'] = dated
     const offset = /^[+-]\d\d$/.test(zone) ? `${zone}:00` : zone.replace(/^([+-]\d\d)(\d\d)$/, '$1:$2')

@@ -21,7 +21,7 @@ export interface ExecutedSchedule {
   readonly violated: string | undefined
 }
 
-export type ExecutionOptions = Pick<ResolvedOptions, 'seed' | 'stallTimeoutMs' | 'spinTimeoutMs'>
+type ExecutionOptions = Pick<ResolvedOptions, 'seed' | 'stallTimeoutMs' | 'spinTimeoutMs'>
 
 interface ScheduleRunOptions {
   /** The indexes of the tasks to run. The other tasks return immediately. */

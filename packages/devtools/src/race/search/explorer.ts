@@ -35,7 +35,7 @@ const SHRINK_TRIES = 300
 /** How many serial orders may be rerun slowly to detect durations. A slow run can take a second. */
 const SLOWED_ORDERS = 2
 
-type Hints = Pick<Race, 'guesses' | 'onlyGuesses' | 'stopsEarly' | 'isKnown'>
+type Hints = Pick<Race, 'guesses' | 'onlyGuesses' | 'stopsEarly' | 'isSteady' | 'isKnown'>
 
 interface Planned {
   readonly unit: WorkUnit
@@ -119,12 +119,13 @@ export class Explorer {
   async #runSerially(): Promise<boolean> {
     const orders = permutations(this.#names.map((_, index) => index))
     const all = orders.map((order) => ({ order, runs: [] as Snapshot[] }))
-    const units = all.flatMap((one, at) => (at === 0 ? [0, 0, 1] : [0, 1]).map((draw) => ({ one, draw })))
+    const warmed = this.#hints.isSteady ? undefined : all[0]
+    const units = all.flatMap((one) => (one === warmed ? [0, 0, 1] : [0, 1]).map((draw) => ({ one, draw })))
     for (const { one, draw } of units) {
       const ran = await this.#run({ kind: 'serial', order: one.order, draw })
       this.#note(ran)
       // The very first run warms up connections and caches, so it is not counted.
-      if (one.runs.length > 0 || one !== all[0]) this.#schedules += 1
+      if (one.runs.length > 0 || one !== warmed) this.#schedules += 1
       this.#space = Math.max(this.#space, interleavings(ran.choices))
       this.#steps = Math.max(this.#steps, ran.choices.length)
       this.#activity.set(one.order.join(), ran.activity)

@@ -17,7 +17,7 @@ import { reportableValue, reportedStep } from '../report/reported-step.ts'
 import { StepLocations } from '../report/source-location.ts'
 import type { Run } from '../scheduler/run-record.ts'
 import type { Step, StepStatement } from '../scheduler/task.ts'
-import { type ExecutedSchedule, Execution, type ExecutionOptions } from './execution.ts'
+import type { ExecutedSchedule, Execution } from './execution.ts'
 import { follow, serially } from './preemption-search.ts'
 import { encodeSchedule, isSerialOrder, preemptions } from './schedule-encoding.ts'
 import { type Fault, faultOf, faultWithoutConcurrency } from './serial-faults.ts'
@@ -40,6 +40,9 @@ const SLOWER_MS = 20
  */
 const MEANINGFUL = /^(-?\d{1,6}(\.\d+)?|\p{L}{1,16})$|\s/u
 
+/** Returns a run of this unit that the same `Execution` has made before the search. */
+type EarlierRun = (unit: WorkUnit) => ExecutedSchedule | undefined
+
 /**
  * Runs work units, one at a time, and judges their outcomes.
  *
@@ -51,6 +54,7 @@ export class ScheduleRunner {
   readonly #race: Race
   readonly #backend: PgBackend
   readonly #execution: Execution
+  readonly #earlier: EarlierRun
   readonly #names: readonly string[]
   readonly #oracle: SerialOracle
   #noise = new Noise()
@@ -67,10 +71,11 @@ export class ScheduleRunner {
   readonly #locations = new StepLocations()
   #noted = 0
 
-  constructor(race: Race, options: ExecutionOptions, backend: PgBackend) {
+  constructor(race: Race, backend: PgBackend, execution: Execution, earlier: EarlierRun = () => undefined) {
     this.#race = race
     this.#backend = backend
-    this.#execution = new Execution(race, options, backend)
+    this.#execution = execution
+    this.#earlier = earlier
     this.#names = Object.keys(race.definition.tasks)
     this.#oracle = new SerialOracle({
       names: this.#names,
@@ -114,22 +119,16 @@ export class ScheduleRunner {
   /** @throws RACE_SCHEDULE_DIVERGED, RACE_UNCONTROLLED_AWAIT or RACE_SETUP_FAILED */
   async run(unit: WorkUnit): Promise<UnitResult> {
     const isSerial = unit.kind === 'serial'
-    // Such a guess has differed before, and its lines tell whether the finding is known.
-    const isTraced =
-      unit.kind === 'guess' && this.#race.onlyGuesses === true && this.#race.isKnown !== undefined
-    const executed = await this.#execution.run(chooseOf(unit, this.#names), {
-      draw: isSerial ? unit.draw : 0,
-      pauseMs: isSerial ? unit.pauseMs : 0,
-      isTraced,
-    })
-    if (isTraced) this.#locations.learn(executed.run.steps)
+    const earlier = this.#earlier(unit)
+    const isEnough = earlier !== undefined && (isSerial || (await this.#showsNothingNew(earlier)))
+    const executed = isEnough ? earlier : await this.#execute(unit)
     this.#first ??= executed
     const { run, snapshot } = executed
     const footprints =
       unit.kind === 'prefix' || unit.kind === 'guess' ? this.#execution.footprints(run) : undefined
     const judged: Judged = isSerial
       ? { finding: await this.#findingWithoutConcurrency(executed) }
-      : await this.#judge(executed)
+      : await this.#judge(executed, isEnough ? undefined : earlier)
     const { blockedAfterMs } = this.#execution
     const noted = this.#noted
     this.#noted = blockedAfterMs.length
@@ -159,7 +158,33 @@ export class ScheduleRunner {
     return { ...finding, ...diagnosis, remedy: recommended(diagnosis.advice), decision }
   }
 
-  async #judge(executed: ExecutedSchedule): Promise<Judged> {
+  async #execute(unit: WorkUnit): Promise<ExecutedSchedule> {
+    // Such a guess has differed before, and its lines tell whether the finding is known.
+    const isTraced =
+      unit.kind === 'guess' && this.#race.onlyGuesses === true && this.#race.isKnown !== undefined
+    const executed = await this.#execution.run(chooseOf(unit, this.#names), {
+      ...(unit.kind === 'serial' && { draw: unit.draw, pauseMs: unit.pauseMs }),
+      isTraced,
+    })
+    if (isTraced) this.#locations.learn(executed.run.steps)
+    return executed
+  }
+
+  /**
+   * True if a run is correct, or shows a known finding. It cannot be the start of a new finding: it is older than the
+   * serial orders, so their reruns would not show which of its values depend on the time.
+   */
+  async #showsNothingNew(earlier: ExecutedSchedule): Promise<boolean> {
+    if (faultWithoutConcurrency(this.#names, earlier) !== undefined) return false
+    const { wrong } = await this.#compare(earlier)
+    if (wrong === undefined) return true
+    if (!earlier.run.steps.some(({ callStack }) => callStack)) return false
+    this.#locations.learn(earlier.run.steps)
+    return this.#confirmed.has(wrong.signature) || this.#isKnown(earlier, wrong)
+  }
+
+  /** @param earlier another run of this schedule, which may count as a replay */
+  async #judge(executed: ExecutedSchedule, earlier?: ExecutedSchedule): Promise<Judged> {
     const alone = await this.#findingWithoutConcurrency(executed)
     if (alone !== undefined) return { finding: alone }
     let judged = await this.#compare(executed)
@@ -170,7 +195,7 @@ export class ScheduleRunner {
       if (run.deadlock !== undefined) await this.#locate(run)
       else if (await this.#isKnown(executed, judged.wrong))
         return { finding: this.#diagnosed(executed, judged.wrong) }
-      else judged = await this.#confirm(executed, judged.wrong)
+      else judged = await this.#confirm(executed, judged.wrong, earlier)
     }
     if (judged.wrong === undefined) return judged
     this.#confirmed.add(judged.wrong.signature)
@@ -195,10 +220,11 @@ export class ScheduleRunner {
     return this.#findingOf(executed, { ...diagnosis, anomaly, explanation }, difference)
   }
 
-  async #confirm(executed: ExecutedSchedule, first: Wrong): Promise<Judged> {
+  async #confirm(executed: ExecutedSchedule, first: Wrong, earlier?: ExecutedSchedule): Promise<Judged> {
     let wrong: Wrong | undefined = first
     if (await this.#serialOrdersChanged(executed)) wrong = (await this.#compare(executed)).wrong
-    for (let same = 0, different = 0; wrong !== undefined; ) {
+    const isReplay = earlier && wrong && (await this.#compare(earlier)).wrong?.signature === wrong.signature
+    for (let same = isReplay ? 1 : 0, different = 0; wrong !== undefined; ) {
       const replayed = await this.#replay(executed.run)
       if (replayed !== undefined && (await this.#compare(replayed)).wrong?.signature === wrong.signature) {
         same += 1

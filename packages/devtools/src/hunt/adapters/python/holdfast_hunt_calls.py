@@ -55,7 +55,7 @@ def call(method, url, headers, read_body=bytes):
     finally:
         is_inside.reset(token)
         if key in WANTED:
-            channel().call("passed", key)
+            channel().call("passed", {"key": key, "status": outcome["status"]})
 
 
 def request_of(method, url, headers, body):

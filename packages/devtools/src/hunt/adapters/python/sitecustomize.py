@@ -130,10 +130,11 @@ def located(sql):
 def stack():
     frames = []
     for frame in callers():
+        if frame.f_globals.get("__name__", "").partition(".")[0] in PLUMBING:
+            continue
         file = frame.f_code.co_filename
         is_dependency = "-packages" + os.sep in file
-        is_standard = file.startswith((STANDARD_LIBRARY, "<")) and not is_dependency
-        if not is_standard and frame.f_globals.get("__name__", "").split(".")[0] not in PLUMBING:
+        if is_dependency or not file.startswith((STANDARD_LIBRARY, "<")):
             name = getattr(frame.f_code, "co_qualname", None) or qualified_name(frame)
             frames.append({"file": os.path.abspath(file), "line": frame.f_lineno, "column": 1, "isOwn": not is_dependency, "name": name})
     # The report compares the callers of a line, so the depth of a dependency must not cut them off.

@@ -77,10 +77,10 @@ module HoldfastHunt
         return record(key, request, env, &respond) if settings['role'] == 'tests'
         is_wanted = settings['entry']['operations'].include?(key)
         leave_image(key, whole_request(request, env), env, &respond) if is_wanted
-        yield
+        response = yield
       ensure
         Thread.current[:holdfast_call] = nil
-        ask('passed', key) if is_wanted
+        ask('passed', { key: key, status: response ? response.first : status_of($!) }) if is_wanted
       end
     end
 

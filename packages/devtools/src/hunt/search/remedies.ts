@@ -1,0 +1,101 @@
+/** Tries remedies for the findings of two actions. */
+
+import { exploreOnce } from '../../race/explore.ts'
+import type { ResolvedOptions } from '../../race/race.ts'
+import { type Proposal, propose } from '../../race/remedy/propose.ts'
+import { tryRemedies } from '../../race/remedy/try-remedies.ts'
+import { type RemedyResult, recommended } from '../../race/report/remedy-result.ts'
+import { type RaceReport, wantsRemedies, withRemedies } from '../../race/report/report.ts'
+import { realNow } from '../../race/scheduler/real-time.ts'
+import type { StepStatement } from '../../race/scheduler/task.ts'
+import type { Exploration } from '../../race/search/explorer.ts'
+import type { DatabaseState } from '../database-state.ts'
+import { digest, type HuntScenario, type RemedySearch } from '../model.ts'
+import { inLanguageOf } from '../wording.ts'
+import type { PreparedRace } from './rehearse.ts'
+import { STALL_MS } from './runs.ts'
+import { splitSchedulesOf } from './screen.ts'
+
+/** Enough schedules for the likely races that need more than a split. */
+export const LIKELY_SCHEDULES = 40
+
+export interface Explored {
+  readonly found: Exploration
+  readonly options: ResolvedOptions
+  /** The report as `hunt` judges it. */
+  readonly report: RaceReport
+}
+
+/** Tries remedies until one removes the race. Returns undefined if no trial produced a result. */
+export async function firstRemedy(
+  race: PreparedRace,
+  scenario: HuntScenario,
+  found: Exploration,
+  { finding, seconds }: RemedySearch,
+): Promise<string | undefined> {
+  const { tasks, coverage } = found.report
+  const endMs = realNow() + seconds * 1_000
+  const schedules = finding.preemptions > 1 ? Math.max(LIKELY_SCHEDULES, 2 * finding.run) : undefined
+  const results: RemedyResult[] = []
+  for (const proposal of proposalsFor(finding, tasks, found.catalog)) {
+    const limits = {
+      schedules: 1_000_000,
+      seconds: coverage.seconds + (endMs - realNow()) / 1_000,
+      stallTimeoutMs: STALL_MS,
+    }
+    const tried = await tryRemedies(
+      {
+        ...race,
+        // The search has looked for leftover state already.
+        isSteady: true,
+        stopsEarly: true,
+        guesses: splitsOn(scenario, race.state),
+        onlyGuesses: schedules === undefined,
+      },
+      // A trial runs all its splits, even if they are fewer than those of the search.
+      { ...found, report: { ...found.report, finding: schedules ? finding : { ...finding, run: 0 } } },
+      limits,
+      (treated, options, trial) =>
+        exploreOnce(treated, { ...options, ...(schedules && { schedules }) }, trial),
+      [proposal],
+    )
+    results.push(...tried)
+    if (tried.some(({ result }) => result === 'removes')) break
+  }
+  return results.every(({ result }) => result === 'not tried')
+    ? undefined
+    : inLanguageOf(finding.steps, recommended(finding.advice, results))
+}
+
+/** Returns the report with the trials of all remedies, if the options ask for them. */
+export async function withAllRemedies(
+  race: PreparedRace,
+  scenario: HuntScenario,
+  { found, options, report }: Explored,
+): Promise<RaceReport> {
+  const { finding, tasks } = report
+  if (!wantsRemedies(report, options) || finding?.harm === 'body') return report
+  const proposals = finding && proposalsFor(finding, tasks, found.catalog)
+  const treated = { ...race, guesses: splitsOn(scenario, race.state) }
+  return withRemedies(report, await tryRemedies(treated, found, options, exploreOnce, proposals))
+}
+
+/** A remedy changes the steps, so a trial finds the splits in its own serial runs. */
+function splitsOn(
+  { actions: [a, b] }: HuntScenario,
+  state: DatabaseState,
+): NonNullable<PreparedRace['guesses']> {
+  const byTask = (steps: readonly StepStatement[] = []) =>
+    [steps.filter(({ task }) => task === 'A'), steps.filter(({ task }) => task === 'B')] as const
+  return ([forward, reversed]) =>
+    splitSchedulesOf([byTask(forward), byTask(reversed)], digest(a) === digest(b) ? [0] : [0, 1], state)
+}
+
+/** A version check would have to remove a column from the rows that the application receives. */
+function proposalsFor(...given: Parameters<typeof propose>): Proposal[] {
+  return propose(...given).map((proposal) =>
+    proposal.remedy === 'version check' && 'trials' in proposal
+      ? { remedy: proposal.remedy, reason: 'the proxy does not change rows' }
+      : proposal,
+  )
+}
