@@ -1,6 +1,6 @@
 /** The commands that retry, pause and resume work, and that show what the workers do. */
 
-import { NOUNS } from '../../admin/api/model/kinds.ts'
+import { describeEntry, NOUNS } from '../../admin/api/model/kinds.ts'
 import type { ActionReport, ActionRequest, Admin, ConsumerFilter } from '../../admin/api/model.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { printAge } from '../../core/text/print-age.ts'
@@ -313,8 +313,8 @@ export const workCommands: readonly Command[] = [
     async (admin, invocation) => (await admin.audit({ limit: readLimit(invocation, 30) }))?.items,
     {
       when: ({ atMs }) => timeOf(atMs),
-      action: ({ action }) => action,
-      details: ({ actor, filter, totals }) => `${totals.done} done by ${actor}: ${filter}`,
+      action: (entry) => describeEntry(entry).action,
+      details: (entry) => `${entry.totals.done} done by ${entry.actor}: ${describeEntry(entry).filter}`,
     },
   ),
 ]

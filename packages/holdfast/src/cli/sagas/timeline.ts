@@ -82,6 +82,8 @@ function describeCall(call: TimelineEntry, isSaga: boolean): string {
   const name = isSaga ? nameOf(call) : step
   const value = result?.text ? ` → ${truncateToLine(result.text)}` : ''
   switch (status) {
+    case 'skipped':
+      return `${name} was skipped by an operator${value}`
     case 'refused':
       return `${name} failed without an effect: ${truncateToLine(error)}`
     case 'failed':

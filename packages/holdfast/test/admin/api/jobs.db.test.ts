@@ -234,4 +234,38 @@ describe.each(inThisRun(storeKinds))('jobs for operators on %s', (kind) => {
     await admin.run({ action: 'sagas.retry', filter: { ids: [id] } }, ANN)
     expect(await rows()).toEqual([...before, 'compensate charge: done 1'])
   })
+
+  it('show what an operator has skipped as skipped, and not as a success', async () => {
+    const { hf, admin, cli } = await open()
+    const checkout = hf.saga('checkout', async (s) => {
+      await s.step('charge', () => 'ch_1', { compensate: fail('the bank refused the refund') })
+      await s.step('ship', fail('no courier'))
+    })
+    const worker = hf.worker([checkout])
+    const { id } = await checkout.start(hf, undefined)
+    await worker.drain()
+    await admin.run({ action: 'sagas.skip', filter: { ids: [id] } }, ANN)
+    await worker.drain()
+    expect((await admin.saga(id))?.timeline).toMatchObject([
+      { step: 'charge', status: 'done', error: null },
+      { step: 'ship' },
+      { status: 'decided' },
+      { step: 'charge', kind: 'compensate', status: 'skipped', attempts: 1 },
+    ])
+    expect((await cli(`sagas show ${id}`)).out).toContain('compensate charge was skipped by an operator')
+
+    const mail = hf.job('mail', () => Promise.reject(new Error('no mailbox')), {
+      retry: { initialDelayMs: HOUR_MS, maxDelayMs: HOUR_MS },
+    })
+    const job = await mail.start(hf, undefined)
+    await hf.worker([mail]).drain()
+    await cli(`jobs skip ${job.id}`)
+    await hf.worker([mail]).drain()
+    expect(await admin.saga(job.id)).toMatchObject({
+      state: 'completed',
+      why: expect.stringContaining('skipped'),
+      attempts: 1,
+      latestAttempts: [{ outcome: 'failed' }],
+    })
+  })
 })

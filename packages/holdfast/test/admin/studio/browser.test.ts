@@ -206,7 +206,7 @@ describe('views', () => {
 
   it('keeps focus, draft and selection during an update, and shows stored HTML as text', async () => {
     const html = '<img src=x onerror=alert(1)>'
-    await open('sagas')
+    await open('work')
     await page.getByLabel('Select refund-1').check()
     await page.getByLabel('Filter by id').fill('dra')
     await saga('hostile', async (_, _input: string) => {}).start(night.store, html, { id: html })
@@ -264,7 +264,7 @@ describe('views', () => {
     for (const view of [
       'outbox',
       'dead-letters',
-      'sagas',
+      'work',
       'schedules',
       'kind?name=x',
       'locks',
@@ -282,7 +282,7 @@ describe('views', () => {
   it('disables actions if it is read-only, and removes the data when the permission ends', async () => {
     let actor = 'ada'
     using server = await listen(handlerWith({ readOnly: true, authorize: () => actor }))
-    await page.goto(`${server.url}#/sagas?state=stuck`)
+    await page.goto(`${server.url}#/work?state=stuck`)
     await see('Read-only')
     expect(await button('Retry').isDisabled()).toBe(true)
     actor = ''
@@ -302,7 +302,7 @@ describe('actions', () => {
     await open('audit')
     await page
       .getByRole('row')
-      .filter({ hasText: new RegExp(`sagas.retry.*${id}.*1 requested.*ada`) })
+      .filter({ hasText: new RegExp(`work.retry.*${id}.*1 requested.*ada`) })
       .waitFor()
   })
 
@@ -347,8 +347,8 @@ describe('actions', () => {
   })
 
   it.each([
-    ['sagas?state=stuck', 'Retry', 3, 'sagas', 'stuckCompensating', 'cancelled'],
-    ['sagas?waitsFor=retry', 'Cancel', 2, 'sagas', 'retrying', 'cancelled'],
+    ['work?state=stuck', 'Retry', 3, 'sagas', 'stuckCompensating', 'cancelled'],
+    ['work?waitsFor=retry', 'Cancel', 2, 'sagas', 'retrying', 'cancelled'],
     ['dead-letters?topic=dispatch', 'Retry', 2, 'dead letters', 'withoutCourier', 'delivered'],
   ] as const)('acts on all that match %s: %s', async (route, verb, count, noun, kind, status) => {
     await open(route)
@@ -435,7 +435,7 @@ describe('the dialog of a retry', () => {
     const job = await mail.start(hf, undefined, { id: 'mail-1' })
     await worker.drain()
     using server = await listen(createStudio(hf, { authorize: () => 'ada' }))
-    await page.goto(`${server.url}#/sagas?id=mail-1`)
+    await page.goto(`${server.url}#/work?id=mail-1`)
     await page.getByRole('heading', { name: /the mailbox is full/ }).waitFor()
     await button('Retry').click()
     await see('This applies to 1 job')
@@ -461,7 +461,7 @@ describe('the dialog of a retry', () => {
     await worker.drain()
     const before = calls.length
     using server = await listen(createStudio(hf, { authorize: () => 'ada' }))
-    await page.goto(`${server.url}#/sagas?id=order-17`)
+    await page.goto(`${server.url}#/work?id=order-17`)
     const consent = (step: string) => page.getByLabel(`“${step}” may take effect a second time`)
 
     await button('Retry').click()
@@ -538,7 +538,7 @@ describe('jobs', () => {
     const { hf } = await openJobs()
     await region('Work').getByRole('link', { name: /^mail/ }).click()
     await region('Gave up').getByText('mailbox 2 is full').waitFor()
-    await expect.poll(() => page.locator('.plot canvas').count()).toBe(3)
+    await expect.poll(() => page.locator('.plot svg').count()).toBe(3)
     await see('3 of 3 jobs')
     expect(await page.locator('.problem').count()).toBe(1)
     await button('Pause').click()
@@ -570,6 +570,30 @@ describe('jobs', () => {
     expect(await page.locator('main > :not(.breadcrumb)').allInnerTexts()).not.toContainEqual(
       expect.stringMatching(/saga/i),
     )
+  })
+
+  it('never shows the word saga, in a text or in an address', async () => {
+    await openJobs()
+    const expectNoSaga = async (sign: string) => {
+      await see(sign)
+      const links = await page.locator('a').evaluateAll((all) => all.map((link) => link.getAttribute('href')))
+      expect([await page.title(), await page.locator('body').textContent(), ...links].join('\n')).not.toMatch(
+        /saga/i,
+      )
+    }
+    await expectNoSaga('mailbox 2 is full')
+    await region('Work').getByRole('link', { name: /^mail/ }).click()
+    await button('Pause').click()
+    await expectNoSaga('This applies to 1 kind')
+    await confirm('Pause 1 kind')
+    await follow('mail-1')
+    await button('Retry').click()
+    await expectNoSaga('This applies to 1 job')
+    await confirm('Retry 1 job')
+    await follow('Audit log')
+    await expectNoSaga('work.retry')
+    await page.getByRole('navigation').getByRole('link', { name: 'Jobs' }).click()
+    await expectNoSaga('mail-2')
   })
 
   it('hides inputs and errors, and runs nothing if it is read-only', async () => {

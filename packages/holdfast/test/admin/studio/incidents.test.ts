@@ -144,7 +144,7 @@ it('300 jobs have run out of attempts', async () => {
   const { page, see, act } = await openStudio(shop)
   await see(/Step "send" failed: connect ECONNREFUSED/)
   await see('Failures up to 300')
-  await expect.poll(() => page.locator('.plot canvas').count()).toBe(3)
+  await expect.poll(() => page.locator('.plot svg').count()).toBe(3)
   mailer.start()
   await act('Retry all', 'Retry 300 sagas')
   await expect.poll(() => new Set(mailer.received).size).toBe(300)

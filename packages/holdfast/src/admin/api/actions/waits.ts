@@ -123,7 +123,7 @@ export function workers(
   { ids, name }: { readonly ids?: readonly string[]; readonly name?: string },
   actor: string | null,
 ): Targets {
-  return oneByOne(
+  const targets = oneByOne(
     async () =>
       ((await read(readWorkers)) ?? [])
         .filter(
@@ -135,6 +135,14 @@ export function workers(
         .map(({ id }) => [id, '']),
     (id) => (actor === null ? resumeScope(store, id) : pauseScope(store, id, actor)),
   )
+  const labels = async () =>
+    new Map(
+      (await read(readWorkers))?.map(({ id, name, topic }) => [
+        id,
+        topic === null ? name : `${name} of ${topic}`,
+      ]),
+    )
+  return { ...targets, labels }
 }
 
 /** Ends only sessions that block others, and only in the transaction that the operator has seen. */

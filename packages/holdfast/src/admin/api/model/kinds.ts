@@ -1,4 +1,5 @@
 /** The words and the figures of a kind, which the studio and the command line share. */
+import type { AuditEntry } from './actions.ts'
 import type { Lag } from './lag.ts'
 import type { WorkType } from './sagas.ts'
 import type { WorkerView } from './work.ts'
@@ -24,4 +25,12 @@ export function describeLimits({ limits }: WorkerView, printDuration: (ms: numbe
     concurrencyPerWorker < concurrency && `${concurrencyPerWorker} per worker`,
     rate !== undefined && `${rate.limit} per ${printDuration(rate.perMs)}`,
   ].filter((phrase) => phrase !== false)
+}
+
+/** Returns the action and the filter of an audit entry for people. The actions of sagas also serve jobs, and so do the ids of kinds. */
+export function describeEntry({ action, filter }: Pick<AuditEntry, 'action' | 'filter'>) {
+  return {
+    action: action.replace(/^sagas\./, 'work.'),
+    filter: action.startsWith('workers.') ? filter.replaceAll('"saga/', '"') : filter,
+  }
 }

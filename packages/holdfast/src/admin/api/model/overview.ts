@@ -28,6 +28,8 @@ export interface Now extends DeliveryOverview {
     readonly prepared: number
     readonly oldestAgeMs: number
   } | null
+  /** Whether a worker of this store has ever had a saga in its list. Jobs and schedules do not count. */
+  readonly usesSagas: boolean
   /** Whether this store has coordinated a two-phase commit, or has taken part in one. */
   readonly usesTwoPhase: boolean
   /** Whether this store has been a replica. */

@@ -32,7 +32,7 @@ export interface SagaSelection {
   readonly olderThanMs?: number
   /**
    * Text to find in the id, key, reason or input. The other filters apply first, and only the newest 10,000
-   * remaining rows are searched. An exact id or key is found in older rows too. Default: none.
+   * remaining rows are searched, or 2,500 with `redact`. An exact id or key is found in older rows too. Default: none.
    */
   readonly search?: string
 }
@@ -136,9 +136,10 @@ export interface TimelineEntry {
    * `failing`: the call is being retried, or is stuck.
    * `refused`: the call failed without an effect.
    * `failed`: the call failed, but may have taken effect.
+   * `skipped`: an operator has let the saga continue without it.
    * `decided`: the entry is a decision. `error` is its reason.
    */
-  readonly status: 'begun' | 'failing' | 'done' | 'refused' | 'failed' | 'decided'
+  readonly status: 'begun' | 'failing' | 'done' | 'refused' | 'failed' | 'skipped' | 'decided'
   /** The number of failed attempts. */
   readonly attempts: number
   /** The last 10 of them, oldest first. */

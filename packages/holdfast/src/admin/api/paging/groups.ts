@@ -26,6 +26,8 @@ export interface Grouping<Column extends string> {
   readonly partial?: Sql
   /** The timestamp column from which `oldestAgeMs` is computed. */
   readonly time: string
+  /** True if the first rows in `order` are the oldest, although `time` is not in the index. The others are then counted in the index alone. */
+  readonly isOldestFirst?: boolean
   /** An SQL condition. `Group.marked` reports how many rows of each group satisfy it. */
   readonly isMarked?: (reader: BoundedReader) => Sql
   /** Filters the groups by the value of their first column. */
@@ -82,11 +84,20 @@ async function countGroupsUncached<Column extends string>(
   let groups = await countEach(reader, grouping, keys, Math.min(100, maxCount))
   for (const max of [1_000, 10_000].filter((rows) => rows < maxCount).concat(maxCount)) {
     const large = groups.filter(({ count }) => count.isCapped).map(({ key }) => key)
-    const limit = Math.min(max, Math.floor(maxTotalCount / large.length))
+    const limit = Math.min(max, Math.ceil(maxTotalCount / large.length))
     if (large.length === 0 || (limit < max && totalOf(reader, groups).value >= maxCount)) break
+    const again = await countEach(
+      reader,
+      grouping.isOldestFirst ? { ...grouping, time: '0' } : grouping,
+      large,
+      limit,
+    )
+    const ages = new Map(
+      grouping.isOldestFirst ? groups.map(({ key, oldestAgeMs }) => [key, oldestAgeMs]) : [],
+    )
     groups = [
       ...groups.filter(({ count }) => !count.isCapped),
-      ...(await countEach(reader, grouping, large, limit)),
+      ...again.map((group) => ({ ...group, oldestAgeMs: ages.get(group.key) ?? group.oldestAgeMs })),
     ]
   }
   return { groups, hasMore }

@@ -1,7 +1,7 @@
 import { asOwnWork } from '../../../core/diagnostics/channels.ts'
 import { isHoldfastError } from '../../../core/errors/errors.ts'
 import { replanned } from '../../../store/sql/planner.ts'
-import { type Sql, sql } from '../../../store/sql/sql.ts'
+import { type Sql, type SqlPart, sql } from '../../../store/sql/sql.ts'
 import type { BegunTransaction, Store } from '../../../store/store.ts'
 import type { Count, Redact } from '../model.ts'
 import type { ResolvedAdmin } from '../options.ts'
@@ -47,7 +47,7 @@ export function createContext(store: Store, options: ResolvedAdmin): Context {
           store.transaction(async (tx) => {
             const reader = await readerIn(tx, statementTimeoutMs)
             isInstalled = reader !== null
-            return reader && work({ ...reader, redact })
+            return reader && work({ ...reader, store: withoutRepeats(reader.store), redact })
           }, limits),
         )
       } catch (error) {
@@ -56,6 +56,25 @@ export function createContext(store: Store, options: ResolvedAdmin): Context {
       }
     },
   }
+}
+
+/** The parts of one view often ask the same question. Returns a store that sends each such read once. */
+function withoutRepeats(store: Store): Store {
+  const answers = new Map<string, readonly unknown[]>()
+  const read: Store['read'] = async (statement, values) => {
+    if (typeof statement === 'string') return store.read(statement, values)
+    const key = statement.parts.map(keyOf).join('')
+    const rows = answers.get(key) ?? (await store.read(statement))
+    answers.set(key, rows)
+    return [...rows] as never[]
+  }
+  return { ...store, read }
+}
+
+function keyOf(part: SqlPart): string {
+  if (part.kind === 'text') return part.text
+  if (part.kind === 'name') return part.path.join('.')
+  return JSON.stringify([part.value], (_, value) => (typeof value === 'bigint' ? String(value) : value))
 }
 
 /** Returns a reader that runs in `tx`, or null if the tables are not installed. */
@@ -77,7 +96,7 @@ function settings({ dialect }: Store, timeoutMs: number): Sql {
   if (dialect.name !== 'postgres') return sql``
   return sql`, set_config('statement_timeout', ${String(Math.ceil(timeoutMs))}, true), set_config('enable_seqscan', 'off', true),
     set_config('enable_bitmapscan', 'off', true), set_config('enable_sort', 'off', true), set_config('jit', 'off', true),
-    set_config('max_parallel_workers_per_gather', '0', true)`
+    set_config('max_parallel_workers_per_gather', '0', true), set_config('work_mem', '16MB', true)`
 }
 
 /**
@@ -126,6 +145,11 @@ export function unionOf(selects: readonly Sql[]): Sql {
     selects.map((select) => sql`select * from (${select}) as part`),
     ' union all ',
   )
+}
+
+/** Makes PostgreSQL compare the text, and change its case, byte by byte. That is several times faster, and what SQLite does. */
+export function bytewise({ dialect }: Store, text: Sql): Sql {
+  return dialect.name === 'postgres' ? sql`((${text}) collate "C")` : text
 }
 
 export function numberOrNull(value: unknown): number | null {

@@ -6,7 +6,7 @@
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { ContentOrigin, Page } from '../model.ts'
 import { CONTENT_BYTES_MAX, redactText, TOO_LARGE, toContent } from './content.ts'
-import { allOf, type BoundedReader, countRows, unionOf } from './reader.ts'
+import { allOf, type BoundedReader, bytewise, countRows, unionOf } from './reader.ts'
 
 export type ScanPosition = readonly [atMs: number, id: string]
 
@@ -29,12 +29,14 @@ export interface Scan {
 
 interface TextSearch {
   readonly text: string
-  /** The columns or expressions that are searched without redaction. */
-  readonly plain: readonly (string | Sql)[]
+  /** The columns that are searched without redaction. */
+  readonly plain: readonly string[]
   /** The index ranges in which one of `plain` equals the text. They also find the rows beyond the limit of the search. */
   readonly exact?: readonly Sql[]
   /** Selects the headline of the row's error. */
   readonly error: Sql
+  /** The columns that `error` reads. */
+  readonly errorColumns: readonly string[]
   /** The kind of application data to search, which is also the name of its column. */
   readonly kind: ContentOrigin['kind']
   /** The column whose value is passed to `redact` as `origin.name`. */
@@ -54,6 +56,8 @@ export interface PositionedRow {
 /** The maximum number of SELECTs in one UNION. SQLite allows 500, and each SELECT adds planning time. */
 export const RANGES_MAX = 200
 const SEARCH_BYTES_MAX = 16 * 1024 * 1024
+/** `redact` runs on each searched row, and blocks the application's event loop meanwhile. */
+const REDACTED_SEARCH_MAX = 2_500
 
 function positionOf({ at_ms, id }: PositionedRow): ScanPosition {
   return [Number(at_ms), id]
@@ -105,23 +109,25 @@ export async function applySearch(
   scan: Scan,
   page?: PageRequest,
 ): Promise<{ scan: Scan; note: string | null; matches?: number }> {
-  const { store, maxCount, redact } = reader
+  const { store, redact } = reader
+  const maxCount = redact === undefined ? reader.maxCount : Math.min(reader.maxCount, REDACTED_SEARCH_MAX)
   if (scan.search === undefined || scan.ranges.length === 0) return { scan, note: null }
-  const { text, plain, exact = [], error, kind, name } = scan.search
+  const { text, plain, exact = [], error, errorColumns, kind, name } = scan.search
   const words = sql.join(
-    plain.map((one) => sql`coalesce(${typeof one === 'string' ? sql.raw(one) : one}, '')`),
+    plain.map((one) => sql`coalesce(${sql.raw(one)}, '')`),
     " || ' ' || ",
   )
-  const first = merged(
-    scan,
-    sql`${words} as words, coalesce(${error}, '') as headline, ${sql.raw(`${name} as origin, ${kind} as body`)}`,
-    {
-      limit: maxCount + 1,
-    },
+  // The expressions stay outside the ranges, because each copy would be planned again.
+  const columns = sql.names(
+    [...new Set([...plain, ...errorColumns, name, kind])].filter((one) => one !== 'id'),
   )
+  const first = sql`select id, at_ms, ${words} as words, coalesce(${error}, '') as headline, ${sql.raw(`${name} as origin, ${kind} as body`)}
+    from (${merged(scan, columns, { limit: maxCount + 1 })}) as s`
   const isSkipped = sql`(octet_length(body) > ${CONTENT_BYTES_MAX} or bytes > ${SEARCH_BYTES_MAX})`
   const find = sql.raw(store.dialect.name === 'postgres' ? 'strpos' : 'instr')
-  const mayMatch = sql`case when n > ${maxCount} or ${isSkipped} then true else ${find}(lower(words || ' ' || headline || ' ' || coalesce(body, '')), lower(${text})) > 0 end`
+  const lower = (value: Sql) => sql`lower(${/^\p{ASCII}*$/u.test(text) ? bytewise(store, value) : value})`
+  const content = sql`words || ' ' || headline || ' ' || coalesce(body, '')`
+  const mayMatch = sql`case when n > ${maxCount} or ${isSkipped} then true else ${find}(${lower(content)}, ${lower(sql`cast(${text} as text)`)}) > 0 end`
   const rows = await store.read<
     PositionedRow & {
       n: unknown

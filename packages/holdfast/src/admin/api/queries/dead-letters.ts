@@ -94,6 +94,7 @@ export async function scanDeadLetters(
             text: search,
             plain: ['message_id', 'message_key'],
             error: sql`reason`,
+            errorColumns: ['reason'],
             kind: 'payload',
             name: 'topic',
           },

@@ -12,6 +12,7 @@ export const READY: ByPartition = {
   order: 'sequence',
   isPostgresIndex: true,
   time: 'coalesce(ready_at_ms, published_at_ms)',
+  isOldestFirst: true,
 }
 
 export const BLOCKED: ByPartition = {

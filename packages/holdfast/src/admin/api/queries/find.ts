@@ -5,7 +5,7 @@ import { type BoundedReader, type Context, exactReader } from '../paging/reader.
 import { listDeadLetters } from './dead-letters.ts'
 import { listLocks } from './locks.ts'
 import { listMessages } from './messages.ts'
-import { findSagaIds, listSagasById } from './sagas.ts'
+import { findSagaIds, listSagasById, searchNewest } from './sagas.ts'
 
 const PAGE = { limit: 20 }
 /** The row limit of each text search. It is low because `find` runs many searches in one request. */
@@ -27,41 +27,48 @@ export async function find(context: Context, search: string): Promise<FoundItems
   ): Promise<Item[]> {
     const pages = (await context.read(work).catch(unreadable(subject))) ?? []
     if (pages.some(({ note }) => note !== null)) notes.add(ifPartial)
-    return [...new Map(pages.flatMap(({ items }) => items).map((item) => [item.id, item])).values()].slice(
-      0,
-      PAGE.limit,
-    )
+    return firstOf(pages.flatMap(({ items }) => items))
   }
 
-  const sagas = await collect(
-    'jobs and sagas',
-    async (reader) => [
+  async function findWork() {
+    // A search of the inputs that fails must not lose the exact matches.
+    const exact = await collect('jobs', async (reader) => [
       await findSagaIds(reader, { ids: [search] }, PAGE),
       await findSagaIds(few(reader), { key: search }, PAGE),
-      await findSagaIds(few(reader), { search }, PAGE, ['stuck']),
-      await findSagaIds(few(reader), { search }, PAGE, SAGA_STATES.filter(isInFlight)),
-      await findSagaIds(few(reader), { search }, PAGE, ENDED_STATES),
-    ],
-    'All exact ids and keys were searched, but only some of the inputs and errors. Open a list to search more of them.',
-  )
-  const listed = await context
-    .read((reader) => listSagasById(reader, sagas))
-    .catch(unreadable('jobs and sagas'))
-  const deadLetters = await collect('dead letters', async (reader) => [
-    await listDeadLetters(reader, { ids: [search] }, PAGE),
-    await listDeadLetters(few(reader), { key: search }, PAGE),
-    await listDeadLetters(few(reader), { search }, PAGE),
-  ])
-  const messages: WaitingMessage[] = []
-  for (const state of ['blocked', 'parked', 'ready', 'queued', 'delayed'] as const) {
-    const found = await collect(`${state} messages`, async (reader) => {
-      const partial = await listMessages(few(reader), { state, search }, PAGE)
-      if (partial.note === null && partial.next === null) return [partial]
-      return [await listMessages(reader, { state, key: search }, PAGE), partial]
-    })
-    messages.push(...found)
+    ])
+    const near = await collect(
+      'inputs and errors',
+      async (reader) => [
+        await searchNewest(few(reader), search, ['stuck'], PAGE),
+        await searchNewest(few(reader), search, SAGA_STATES.filter(isInFlight), PAGE),
+        await searchNewest(few(reader), search, ENDED_STATES, PAGE),
+      ],
+      'All exact ids and keys were searched, but only some of the inputs and errors. Open a list to search more of them.',
+    )
+    const sagas = firstOf([...exact, ...near])
+    return context.read((reader) => listSagasById(reader, sagas)).catch(unreadable('jobs'))
   }
-  messages.sort((a, b) => Number(b.key === search) - Number(a.key === search))
+
+  async function findMessages() {
+    const deadLetters = await collect('dead letters', async (reader) => [
+      await listDeadLetters(reader, { ids: [search] }, PAGE),
+      await listDeadLetters(few(reader), { key: search }, PAGE),
+      await listDeadLetters(few(reader), { search }, PAGE),
+    ])
+    const messages: WaitingMessage[] = []
+    for (const state of ['blocked', 'parked', 'ready', 'queued', 'delayed'] as const) {
+      const found = await collect(`${state} messages`, async (reader) => {
+        const partial = await listMessages(few(reader), { state, search }, PAGE)
+        if (partial.note === null && partial.next === null) return [partial]
+        return [await listMessages(reader, { state, key: search }, PAGE), partial]
+      })
+      messages.push(...found)
+    }
+    messages.sort((a, b) => Number(b.key === search) - Number(a.key === search))
+    return { deadLetters, messages }
+  }
+
+  const [listed, { deadLetters, messages }] = await Promise.all([findWork(), findMessages()])
   const held = await listLocks(context, search).catch(unreadable('locks'))
   if (held?.note) notes.add(held.note)
   const locks = matchingLocks(held?.locks ?? [], search)
@@ -71,9 +78,13 @@ export async function find(context: Context, search: string): Promise<FoundItems
     deadLetters,
     messages: messages.slice(0, PAGE.limit),
     locks,
-    notes: [...notes],
+    notes: [...notes].sort(),
     nowMs,
   }
+}
+
+function firstOf<Item extends { id: string }>(items: readonly Item[]): Item[] {
+  return [...new Map(items.map((item) => [item.id, item])).values()].slice(0, PAGE.limit)
 }
 
 function matchingLocks(locks: FoundItems['locks'], search: string): FoundItems['locks'] {

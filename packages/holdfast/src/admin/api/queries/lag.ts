@@ -22,14 +22,15 @@ import { IS_IN_FLIGHT, inIndex } from '../../../workflows/saga/journal/tables.ts
 import type { Lag, SagaState } from '../model.ts'
 import { toReason } from '../paging/content.ts'
 import { countGroups, findKeys, keyRows, mergeGroups } from '../paging/groups.ts'
-import { type BoundedReader, COUNT_MAX } from '../paging/reader.ts'
+import type { BoundedReader } from '../paging/reader.ts'
 import { BLOCKED, DELAYED, PARKED, READY } from './delivery.ts'
 import { START_REQUESTS } from './missing-code.ts'
-import { UNFINISHED } from './saga-counts.ts'
+import { sagasChecked, UNFINISHED } from './saga-counts.ts'
 import { summarizeSagas } from './saga-summaries.ts'
 import { readWatchedSchedules } from './schedules.ts'
 import { readTwoPhase } from './two-phase.ts'
 import { REQUESTED, readTopics } from './unattended.ts'
+import { readTypes } from './work-types.ts'
 import { readPausedScopes } from './workers.ts'
 
 /** Each read, with the part of Holdfast whose tables it needs. */
@@ -110,7 +111,7 @@ async function ofOutboxes(reader: BoundedReader): Promise<Lag[]> {
 }
 
 async function ofQueue(reader: BoundedReader): Promise<Lag[]> {
-  const unread = (await readTopics({ ...reader, maxCount: 0 })).filter(({ groups }) => groups.length === 0)
+  const unread = (await readTopics(reader)).filter(({ groups }) => groups.length === 0)
   const behind = (await readGroupStats(reader.store, 0)).filter(({ oldestAgeMs }) => oldestAgeMs > 0)
   const paused = behind.length === 0 ? [] : await readPausedScopes(reader)
   return [
@@ -165,8 +166,15 @@ async function ofRequestedRetries(reader: BoundedReader): Promise<Lag[]> {
 }
 
 async function ofRequestedStarts(reader: BoundedReader): Promise<Lag[]> {
-  return (await countGroups(reader, START_REQUESTS)).groups.map(({ key: { name }, oldestAgeMs }) =>
-    lagOf('saga', name, oldestAgeMs, 'A start from SQL or Python waits for a worker with this definition'),
+  const { groups } = await countGroups(reader, START_REQUESTS)
+  const typeOf = await readTypes(
+    reader,
+    groups.map(({ key }) => key.name),
+  )
+  return groups.map(({ key: { name }, oldestAgeMs }) =>
+    lagOf('saga', name, oldestAgeMs, 'A start from SQL or Python waits for a worker with this definition', {
+      subject: `${typeOf(name)} "${name}"`,
+    }),
   )
 }
 
@@ -174,17 +182,14 @@ function groupOf(source: string): string {
   return source.slice('inbox/'.length)
 }
 
-/** Without an index on the time, a bounded read checks this many of the oldest sagas of each kind and state. */
-const SAGAS_CHECKED = 200
-
 /** Returns, for each kind of saga, the saga that has waited longest and the saga that has failed longest. */
 async function ofSagas(reader: BoundedReader): Promise<Lag[]> {
-  const { store, nowMs, isExact } = reader
+  const { store, nowMs } = reader
   const { table, dialect } = store
   const keys = (await findKeys(reader, UNFINISHED)).keys
   const inState = (...states: SagaState[]) => keys.filter(({ state }) => states.includes(state as SagaState))
   const kinds = [...new Map(keys.map((key) => [key.name, key])).values()]
-  const limit = isExact ? COUNT_MAX : SAGAS_CHECKED
+  const limit = sagasChecked(reader)
   const oldest = sql`s.state = g.state and s.name = g.name order by s.started_at_ms limit ${limit}`
   const calls = sql`${table('saga_call')} as c where c.incarnation = s.incarnation`
   const failure = dialect.name === 'postgres' ? sql`cast(c.failure as json)` : sql`c.failure`

@@ -21,7 +21,7 @@ import {
   toReason,
 } from '../paging/content.ts'
 import { findKeys, hasIndex } from '../paging/groups.ts'
-import { allOf, type BoundedReader, countRows, numberOrNull, unionOf } from '../paging/reader.ts'
+import { allOf, type BoundedReader, bytewise, countRows, numberOrNull, unionOf } from '../paging/reader.ts'
 import { type PageRequest, type PositionedRow, RANGES_MAX, readPage } from '../paging/scan.ts'
 import { DELAYED, PARKED, READY } from './delivery.ts'
 import { withoutHolder } from './unattended.ts'
@@ -71,7 +71,7 @@ export async function listMessages(
     reader,
     {
       // Adding 10^15 pads the position to a fixed width, so that the ids sort in numeric order.
-      from: sql`(select *, (1000000000000000 + place) || ' ' || source || ' ' || topic || ' ' || message_id as id
+      from: sql`(select *, ${bytewise(store, sql`(1000000000000000 + place) || ' ' || source || ' ' || topic || ' ' || message_id`)} as id
       from (${first(isCut ? Math.floor(maxCount / heads.length) : maxCount)}) as heads)`,
       time: 'since_ms',
       ranges: heads.length === 0 ? [] : [where],
@@ -83,6 +83,7 @@ export async function listMessages(
               text: search,
               plain: ['message_id', 'message_key'],
               error: headlineSql(reader, sql`error`),
+              errorColumns: ['error'],
               kind: 'payload',
               name: 'topic',
             },

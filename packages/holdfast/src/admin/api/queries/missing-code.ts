@@ -5,8 +5,10 @@ import { readDrainedScopes } from '../../../primitives/lease/drained.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import { liveRunnersFrom } from '../../../workflows/saga/journal/holders.ts'
 import type { Warning } from '../model.ts'
-import { countGroups, type Grouping } from '../paging/groups.ts'
+import { countGroups, findKeys, type Grouping, keyRows } from '../paging/groups.ts'
 import { type BoundedReader, COUNT_MAX } from '../paging/reader.ts'
+import { sagasChecked, UNFINISHED } from './saga-counts.ts'
+import { readTypes } from './work-types.ts'
 
 type Wait = Warning & { readonly oldestAgeMs: number }
 type WaitingRow = Record<'name' | 'error' | 'n' | 'since_ms', string>
@@ -23,18 +25,49 @@ export async function findEventsWithoutHandler({ store, nowMs }: BoundedReader):
 }
 
 /** A saga that waits for a retry is in memory at first, so it can also be stored as running. */
-export async function findStepsWithoutHandler({ store, nowMs }: BoundedReader): Promise<Wait[]> {
-  const firstCall = sql`from ${store.table('saga_call')}
-    where incarnation = s.incarnation and attempts > 0 and failure like ${LACKS_HANDLER} order by position limit 1`
-  const rows = await store.read<WaitingRow>(
-    sql`select name, min(error) as error, count(*) as n, min(since_ms) as since_ms
-      from (select name, (select failure ${firstCall}) as error, (select began_at_ms ${firstCall}) as since_ms
-        from ${store.table('saga')} as s
-        where state in ('retrying', 'running', 'compensating')
-        limit ${COUNT_MAX}) as waiting
-      where error is not null group by name order by name`,
+const MAY_RETRY = ['retrying', 'running', 'compensating']
+
+/** Checks the oldest sagas of each kind and state, so that one backlog hides no other. */
+export async function findStepsWithoutHandler(reader: BoundedReader): Promise<Wait[]> {
+  const { store, nowMs } = reader
+  const keys = (await findKeys(reader, UNFINISHED)).keys.filter(({ state }) => MAY_RETRY.includes(state))
+  if (keys.length === 0) return []
+  const limit = sagasChecked(reader)
+  // A scalar subquery can return only one column.
+  const rows = await store.read<{ name: string; found: string | null }>(
+    sql`select g.name, (select count(*) || ' ' || count(found) || ' ' || min(found) from (
+        select (select began_at_ms || ' ' || failure from ${store.table('saga_call')}
+          where incarnation = s.incarnation and attempts > 0 and failure like ${LACKS_HANDLER} order by position limit 1) as found
+        from ${store.table('saga')} as s where s.state = g.state and s.name = g.name order by s.started_at_ms limit ${limit}
+      ) as checked) as found from ${keyRows(reader, ['state', 'name'], keys)} order by g.name`,
   )
-  return rows.map((row) => toWait(row, 'step', `saga "${row.name}"`, nowMs))
+  const groups = rows.flatMap(({ name, found }) => {
+    if (found === null) return []
+    const [checked, n, sinceMs, ...words] = found.split(' ')
+    return {
+      name,
+      n: Number(n),
+      isCapped: Number(checked) === limit,
+      sinceMs: Number(sinceMs),
+      error: words.join(' '),
+    }
+  })
+  const typeOf = await readTypes(
+    reader,
+    groups.map(({ name }) => name),
+  )
+  return [...new Map(groups.map(({ name, error }) => [name, error]))].map(([name, error]) => {
+    const own = groups.filter((group) => group.name === name)
+    const n = `${own.reduce((sum, group) => sum + group.n, 0)}${own.some(({ isCapped }) => isCapped) ? '+' : ''}`
+    const since_ms = String(Math.min(...own.map(({ sinceMs }) => sinceMs)))
+    const type = typeOf(name)
+    return toWait(
+      { name, error, n, since_ms },
+      type === 'saga' ? 'step' : 'attempt',
+      `${type} "${name}"`,
+      nowMs,
+    )
+  })
 }
 
 function toWait({ n, error, since_ms }: WaitingRow, noun: string, subject: string, nowMs: number): Wait {
@@ -43,7 +76,7 @@ function toWait({ n, error, since_ms }: WaitingRow, noun: string, subject: strin
     kind: 'handler',
     level: 'warning',
     subject,
-    found: `${plural(Number(n), noun)} of ${subject} ${Number(n) === 1 ? 'waits' : 'wait'} for a handler: ${reason}`,
+    found: `${plural(String(n), noun)} of ${subject} ${Number(n) === 1 ? 'waits' : 'wait'} for a handler: ${reason}`,
     advice: 'deploy the missing code, and the work continues by itself',
     oldestAgeMs: Math.max(0, nowMs - Number(since_ms)),
   }
@@ -67,6 +100,10 @@ export async function findWaitingStarts(reader: BoundedReader): Promise<Wait[]> 
     sql`select distinct r.name from ${liveRunnersFrom(store)}`,
   )
   const drained = await readDrainedScopes(store)
+  const typeOf = await readTypes(
+    reader,
+    groups.map(({ key }) => key.name),
+  )
   return groups.flatMap(({ key: { name }, count, oldestAgeMs }): Wait[] => {
     const hasRunner = running.some((runner) => runner.name === name)
     // `holdfast serve` also takes its transactions from databases in which it has no runner.
@@ -76,7 +113,7 @@ export async function findWaitingStarts(reader: BoundedReader): Promise<Wait[]> 
       {
         kind: 'start',
         level: !hasRunner && drained.includes(`saga/${name}`) ? 'note' : 'warning',
-        subject: `saga "${name}"`,
+        subject: `${typeOf(name)} "${name}"`,
         found: `no worker has carried out ${starts} of "${name}"`,
         advice: hasRunner
           ? 'see the log of its workers'

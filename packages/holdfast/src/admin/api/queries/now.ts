@@ -1,4 +1,4 @@
-import { isHoldfastError } from '../../../core/errors/errors.ts'
+import { type HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
 import { readGroupStats } from '../../../messaging/queue/stats.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
@@ -14,18 +14,19 @@ import { countFailing } from './saga-counts.ts'
 import { withoutRunner } from './sagas.ts'
 import { readPrepared, readTwoPhase } from './two-phase.ts'
 import { FINDERS, findOldTwoPhase } from './unattended.ts'
+import { usesSagas } from './work-types.ts'
 import { readWorkers } from './workers.ts'
 
 const DAY_MS = 86_400_000
 
 /**
- * Reads the overview. The queries run one after another, so that they need only one connection. If some
+ * Reads the overview. The figures and the warnings are read side by side, each on one connection. If some
  * tables cannot be read, the overview includes a warning about them.
  */
 export async function readNow(context: Context): Promise<Now> {
   const warnings: Warning[] = []
   const unreadable = (subject: string) => (error: unknown) => {
-    if (!isHoldfastError(error) || error.code === 'STORE_UNAVAILABLE') throw error
+    throwIfFatal(error)
     if (warnings.some((warning) => warning.kind === 'unreadable' && warning.subject === subject)) return null
     warnings.push({
       kind: 'unreadable',
@@ -36,29 +37,19 @@ export async function readNow(context: Context): Promise<Now> {
     })
     return null
   }
-  const searched = new Set<string>()
-  const finders = [['saga', withoutRunner] as const, ...FINDERS]
-  const read: ReadPart = (work, part) =>
-    context
-      .read(async (reader) => {
-        for (const [of, find] of finders)
-          if (of === part && !searched.has(part)) warnings.push(...(await find(reader)))
-        searched.add(part)
-        return work(reader)
-      })
-      .catch(unreadable(part))
-  const logs = await read(({ store }) => readTwoPhase(store), 'two-phase')
+  // In one transaction, the parts share their counts. An error ends it, so each part then gets its own.
+  const inParts = async <T>(work: (read: ReadPart) => Promise<T>): Promise<T> =>
+    (await context.read((reader) => work(sharing(reader))).catch(throwIfFatal)) ??
+    work((one, part) => context.read(one).catch(unreadable(part)))
+  const [{ logs, hasTwoPhaseRows, ...figures }, unattended] = await Promise.all([
+    inParts(readFigures),
+    inParts(findUnattended),
+  ])
   const prepared = await readPrepared(context.store)
-  warnings.push(...findOldTwoPhase(logs ?? [], prepared))
   const held = await listLocks(context).catch(unreadable('lock'))
   return {
-    ...(await readDelivery(context.store, read)),
+    ...figures,
     database: await readDatabase(context.store),
-    blockers: (await read(listBlockers, 'sessions')) ?? [],
-    paused: (await read(readWorkers, 'lease'))?.filter(({ pausedBy }) => pausedBy !== null) ?? [],
-    failing: await read(countFailing, 'saga'),
-    lags: await readLags(read),
-    gaveUp: await readGaveUp(read),
     locks: held?.locks?.slice(0, 5) ?? null,
     locksNote: held?.note ?? null,
     twoPhase: logs && {
@@ -66,12 +57,49 @@ export async function readNow(context: Context): Promise<Now> {
       prepared: prepared.count,
       oldestAgeMs: Math.max(prepared.oldestAgeMs, ...logs.map(({ oldestAgeMs }) => oldestAgeMs)),
     },
-    usesTwoPhase:
-      prepared.count > 0 ||
-      (await read(hasRows('two_phase_log', 'two_phase_receipt', 'two_phase_pruned'), 'two-phase')) === true,
+    usesTwoPhase: prepared.count > 0 || hasTwoPhaseRows === true,
+    warnings: [...findOldTwoPhase(logs ?? [], prepared), ...warnings, ...unattended],
+    nowMs: (await exactReader(context.store)).nowMs,
+  }
+}
+
+/** Every open page polls the overview, so large groups share the rows of one count. */
+function sharing(given: BoundedReader): ReadPart {
+  const reader = { ...given, maxTotalCount: given.maxCount }
+  return (work) => work(reader)
+}
+
+function throwIfFatal(error: unknown): asserts error is HoldfastError {
+  if (!isHoldfastError(error) || error.code === 'STORE_UNAVAILABLE') throw error
+}
+
+async function findUnattended(read: ReadPart): Promise<Warning[]> {
+  const found: Warning[] = []
+  const unreadable = new Set<string>()
+  for (const [part, find] of [['saga', withoutRunner] as const, ...FINDERS]) {
+    const warnings = unreadable.has(part) ? null : await read<Warning[]>(find, part)
+    if (warnings === null) unreadable.add(part)
+    else found.push(...warnings)
+  }
+  return found
+}
+
+async function readFigures(read: ReadPart) {
+  return {
+    logs: await read(({ store }) => readTwoPhase(store), 'two-phase'),
+    ...(await readBacklogs(read)),
+    blockers: (await read(listBlockers, 'sessions')) ?? [],
+    paused: (await read(readWorkers, 'lease'))?.filter(({ pausedBy }) => pausedBy !== null) ?? [],
+    failing: await read(countFailing, 'saga'),
+    usesSagas: (await read(usesSagas, 'saga')) === true,
+    lags: await readLags(read),
+    gaveUp: await readGaveUp(read),
+    hasTwoPhaseRows: await read(
+      hasRows('two_phase_log', 'two_phase_receipt', 'two_phase_pruned'),
+      'two-phase',
+    ),
     usesReplicas: (await read(hasRows('replica_member', 'replica_record'), 'replica')) === true,
     conflicts: await read((reader) => countConflictsSince(reader, reader.nowMs - DAY_MS), 'replica'),
-    warnings,
   }
 }
 
@@ -84,10 +112,13 @@ function hasRows(...tables: string[]) {
 }
 
 export async function readDelivery(store: Store, read: ReadPart): Promise<DeliveryOverview> {
+  return { ...(await readBacklogs(read)), nowMs: (await exactReader(store)).nowMs }
+}
+
+async function readBacklogs(read: ReadPart): Promise<Omit<DeliveryOverview, 'nowMs'>> {
   return {
     outboxes: await read(readOutboxes, 'outbox'),
     queueGroups: await read((reader) => readGroupStats(reader.store), 'queue'),
     parked: await read(readParkedGroups, 'inbox'),
-    nowMs: (await exactReader(store)).nowMs,
   }
 }

@@ -5,9 +5,8 @@ import { currentState, statesOf } from '../../../workflows/saga/journal/current-
 import { hasEnded } from '../../../workflows/saga/journal/states.ts'
 import { IS_TIMED, inIndex } from '../../../workflows/saga/journal/tables.ts'
 import type { Groups, Now, SagaGroup, SagaState } from '../model.ts'
-import { countGroups, type Group, type Grouping, mergeGroups, totalOf } from '../paging/groups.ts'
-import { type BoundedReader, capped, unionOf } from '../paging/reader.ts'
-import { RANGES_MAX } from '../paging/scan.ts'
+import { countGroups, type Group, type Grouping, keyRows, mergeGroups, totalOf } from '../paging/groups.ts'
+import { type BoundedReader, COUNT_MAX, capped } from '../paging/reader.ts'
 
 type GroupColumn = 'state' | 'name'
 
@@ -22,6 +21,11 @@ export const BY_STORED_STATE: Grouping<GroupColumn> = {
 export const UNFINISHED: Grouping<GroupColumn> = {
   ...BY_STORED_STATE,
   includes: (state) => !hasEnded(state as SagaState),
+}
+
+/** Returns how many of the oldest sagas of each kind and state a read checks for a fact that no index has. */
+export function sagasChecked({ isExact }: BoundedReader): number {
+  return isExact ? COUNT_MAX : 100
 }
 
 export async function groupSagas(
@@ -69,45 +73,44 @@ async function countDerived(
   reader: BoundedReader,
   groups: readonly Group<GroupColumn>[],
 ): Promise<Group<GroupColumn>[]> {
-  const { store, nowMs } = reader
-  const selects = groups.flatMap((group, place) => {
-    // The first count has kept the budget of all groups together.
-    const max = group.count.isCapped ? group.count.value : reader.maxCount
-    return rangesOf(reader, group).map(
-      (
-        range,
-      ) => sql`select cast(${place} as integer) as place, cast(${max} as integer) as max_count, state, count(*) as n, min(started_at_ms) as at_ms
-        from (${range} limit ${max + 1}) as counted group by state`,
-    )
-  })
+  const { store, nowMs, maxCount } = reader
+  // The first count has kept the budget of all groups together.
+  const max = Math.min(maxCount, ...groups.flatMap(({ count }) => (count.isCapped ? count.value : [])))
   const counted: Group<GroupColumn>[] = []
-  for (let i = 0; i < selects.length; i += RANGES_MAX) {
-    const rows = await store.read<{ state: string } & Record<'place' | 'max_count' | 'n' | 'at_ms', unknown>>(
-      unionOf(selects.slice(i, i + RANGES_MAX)),
+  for (const [storedStates, state, range] of rangesOf(reader)) {
+    const own = groups.filter(({ key }) => storedStates.includes(key.state as SagaState))
+    if (own.length === 0) continue
+    const keys = own.map(({ key }) => key)
+    // A scalar subquery can return only one value.
+    const rows = await store.read<{ place: number; stats: string | null }>(
+      sql`select place, (select ${sql.raw(store.dialect.name === 'postgres' ? 'string_agg' : 'group_concat')}(stats, ',') from (
+          select state || ' ' || count(*) || ' ' || min(started_at_ms) as stats from (select ${state} as state, started_at_ms
+            from ${store.table('saga')} as s where s.state = g.state and s.name = g.name ${range} limit ${max + 1}) as counted group by state
+        ) as states) as stats from ${keyRows(reader, ['state', 'name'], keys)}`,
     )
-    for (const { place, max_count, state, n, at_ms } of rows) {
-      const { key, count: stored } = groups[Number(place)] as Group<GroupColumn>
-      const count = capped(Number(n), Number(max_count))
-      counted.push({
-        key: { ...key, state },
-        count: { ...count, isCapped: count.isCapped || (key.state === 'running' && stored.isCapped) },
-        marked: 0,
-        oldestAgeMs: Math.max(0, nowMs - Number(at_ms)),
-      })
+    for (const { place, stats } of rows) {
+      const { key, count: stored } = own[Number(place)] as Group<GroupColumn>
+      for (const [state = '', n, atMs] of stats?.split(',').map((one) => one.split(' ')) ?? []) {
+        const count = capped(Number(n), max)
+        counted.push({
+          key: { ...key, state },
+          count: { ...count, isCapped: count.isCapped || (key.state === 'running' && stored.isCapped) },
+          marked: 0,
+          oldestAgeMs: Math.max(0, nowMs - Number(atMs)),
+        })
+      }
     }
   }
   return counted
 }
 
-/** Returns one SELECT for each index range of the group. */
-function rangesOf({ store, nowMs }: BoundedReader, { key }: Group<GroupColumn>): Sql[] {
-  const from = sql`started_at_ms from ${store.table('saga')} as s where state = ${key.state} and name = ${key.name}`
-  if (key.state === 'running') return [sql`select ${currentState(store)} as state, ${from}`]
-  const timed = (state: string, when: Sql) =>
-    sql`select cast(${state} as text) as state, ${from} and ${IS_TIMED} and ${when} order by poll_at_ms`
+/** Returns the index ranges of a group `g`, each with the stored states that have it, and the current state of its rows. */
+function rangesOf({ store, nowMs }: BoundedReader): [stored: SagaState[], state: Sql, range: Sql][] {
+  const timed = (when: Sql) => sql`and ${IS_TIMED} and ${when} order by poll_at_ms`
   return [
-    timed('queued', sql`poll_at_ms <= ${nowMs}`),
-    timed(key.state, sql`poll_at_ms > ${nowMs}`),
-    ...(key.state === 'waiting' ? [timed(key.state, sql`poll_at_ms is null`)] : []),
+    [['running'], currentState(store), sql``],
+    [['scheduled', 'waiting'], sql`cast('queued' as text)`, timed(sql`poll_at_ms <= ${nowMs}`)],
+    [['scheduled', 'waiting'], sql`s.state`, timed(sql`poll_at_ms > ${nowMs}`)],
+    [['waiting'], sql`s.state`, timed(sql`poll_at_ms is null`)],
   ]
 }

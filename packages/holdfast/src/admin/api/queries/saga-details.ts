@@ -1,6 +1,6 @@
 import { parseJsonOr } from '../../../core/validation/json.ts'
 import { sql } from '../../../store/sql/sql.ts'
-import { decide, failingCalls } from '../../../workflows/saga/admin/operator-actions.ts'
+import { decide, failingCalls, SKIPPED } from '../../../workflows/saga/admin/operator-actions.ts'
 import type { FailedAttempt } from '../../../workflows/saga/journal/failed-attempts.ts'
 import { type JournalTree, readTrees } from '../../../workflows/saga/journal/journal-tree.ts'
 import { callerOf, JOB_CALL, STAGE } from '../../../workflows/saga/journal/rows.ts'
@@ -37,8 +37,9 @@ export async function readSagaDetails(reader: BoundedReader, id: string): Promis
     text === null ? null : toContent(reader, text, { kind, name: summary.name })
   const subject = { reader, saga: summary, reason: row.reason }
   const calls = withImpliedCall(await readLastCalls(reader, row), summary, row)
-  const failures =
-    summary.type === 'saga' ? [] : failuresOf(calls.find(({ position }) => position === JOB_CALL.position))
+  const jobCall =
+    summary.type === 'saga' ? undefined : calls.find(({ position }) => position === JOB_CALL.position)
+  const failures = failuresOf(jobCall)
   const isReceived = await readReceived(
     { store: reader.store, query: reader.store.query },
     Number(row.incarnation),
@@ -46,7 +47,7 @@ export async function readSagaDetails(reader: BoundedReader, id: string): Promis
   const awaitedSignals = waitsOf(row.waits).flatMap((wait) => (wait.for === 'signal' ? wait.name : []))
   const retried =
     summary.endedAtMs === null && summary.state !== 'stuck'
-      ? calls.find(({ failure }) => failure !== null)
+      ? calls.find(({ failure, attempts }) => failure !== null && attempts > 0)
       : undefined
   const error = retried?.failure ?? row.reason
   // Only these sagas have actions that depend on their whole journal.
@@ -71,7 +72,7 @@ export async function readSagaDetails(reader: BoundedReader, id: string): Promis
     timeline: toTimeline(subject, calls.slice(0, limitOf(reader, CALLS_MAX)).reverse()),
     latestAttempts: [
       ...failures.map((attempt) => toAttemptView(subject, attempt)),
-      ...currentAttempt(summary, row, failures.at(-1), reader.nowMs),
+      ...(jobCall?.error === SKIPPED ? [] : currentAttempt(summary, row, failures.at(-1), reader.nowMs)),
     ],
     hasEarlierCalls: calls.length > limitOf(reader, CALLS_MAX),
     signals: (await readLastSignals(reader, id)).reverse().map((signal) => ({
@@ -176,7 +177,7 @@ function readLastCalls(reader: BoundedReader, { incarnation }: DetailsRow): Prom
   const { store } = reader
   return store.read(
     sql`select position, stage, kind, step, outcome, ${limited('result', limitOf(reader, RESULT_BYTES_MAX))}, error, attempts, caller,
-        case when attempts > 0 then failure end as failure, failed_attempts, due_at_ms, began_at_ms, settled_at_ms, finished_at_ms
+        case when attempts > 0 or failure = ${SKIPPED} then failure end as failure, failed_attempts, due_at_ms, began_at_ms, settled_at_ms, finished_at_ms
       from ${store.table('saga_call')} where incarnation = ${incarnation} and kind <> 'seeds'
       order by begin_order desc, kind = 'job-transaction' desc, began_at_ms desc limit ${limitOf(reader, CALLS_MAX) + 1}`,
   )

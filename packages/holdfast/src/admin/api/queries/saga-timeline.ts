@@ -1,4 +1,5 @@
 /** Turns the rows of a journal into a timeline. One row yields the entry of its call, and that of its compensation. */
+import { SKIPPED } from '../../../workflows/saga/admin/operator-actions.ts'
 import type { CompensationCause } from '../../../workflows/saga/execution/cancellation.ts'
 import type { StuckReason } from '../../../workflows/saga/execution/saga-run.ts'
 import { type FailedAttempt, parseFailedAttempts } from '../../../workflows/saga/journal/failed-attempts.ts'
@@ -13,7 +14,7 @@ export interface Call
       'position' | 'stage' | 'kind' | 'step' | 'outcome' | 'result' | 'error' | 'attempts' | 'caller'
     >,
     Record<'due_at_ms' | 'began_at_ms' | 'settled_at_ms' | 'finished_at_ms', unknown> {
-  /** The latest failure, while the call is retried. */
+  /** The latest failure, while the call is retried, or `SKIPPED`. */
   readonly failure: string | null
   readonly failed_attempts: string | null
 }
@@ -77,7 +78,7 @@ function toCallEntry(subject: Subject, call: Call): TimelineEntry {
         ? 'failing'
         : statusOf(call, saga.endedAtMs ?? reader.nowMs),
     ...attemptsOf(subject, failuresOf(call), isOpen ? call.attempts : 0),
-    error: error && toReason(reader, error, saga.name),
+    error: error === null || error === SKIPPED ? null : toReason(reader, error, saga.name),
     beganAtMs: Number(call.began_at_ms),
     settledAtMs: numberOrNull(call.settled_at_ms),
     dueAtMs: isOpen || kind === 'sleep' ? numberOrNull(call.due_at_ms) : null,
@@ -86,8 +87,12 @@ function toCallEntry(subject: Subject, call: Call): TimelineEntry {
   }
 }
 
-function statusOf({ stage, step, outcome, kind, due_at_ms }: Call, nowMs: number): TimelineEntry['status'] {
+function statusOf(
+  { stage, step, outcome, kind, due_at_ms, error }: Call,
+  nowMs: number,
+): TimelineEntry['status'] {
   if (step === '') return 'decided'
+  if (error === SKIPPED) return 'skipped'
   if (Number(stage) === STAGE.begun || (kind === 'sleep' && Number(due_at_ms) > nowMs)) return 'begun'
   return outcome ?? 'begun'
 }
@@ -104,6 +109,7 @@ function toReversalEntry(subject: Subject, call: Call): TimelineEntry | undefine
   const isOnFailure = call.kind === 'compensate'
   if (isOnFailure && parseObject<CompensationCause>(call.result).kind === 'cancelled') return undefined
   const settledAtMs = numberOrNull(call.finished_at_ms)
+  const finished = call.failure === SKIPPED ? 'skipped' : 'done'
   const unfinished = saga.endedAtMs !== null ? 'failed' : failure === null ? 'begun' : 'failing'
   return {
     step: isOnFailure ? 'onFailure' : call.step,
@@ -111,7 +117,7 @@ function toReversalEntry(subject: Subject, call: Call): TimelineEntry | undefine
       stage === STAGE.confirmed || (!isDone && failures.at(-1)?.phase === 'confirm')
         ? 'confirm'
         : 'compensate',
-    status: isDone ? 'done' : unfinished,
+    status: isDone ? finished : unfinished,
     ...attemptsOf(subject, failures, call.attempts),
     error: failure && toReason(reader, failure, saga.name),
     beganAtMs: failures[0]?.beganAtMs ?? settledAtMs ?? saga.endedAtMs ?? reader.nowMs,

@@ -45,9 +45,24 @@ export async function findSagaIds(
   reader: BoundedReader,
   filter: SagaSelection,
   request: PageRequest,
-  states?: readonly SagaState[],
 ): Promise<Page<{ readonly id: string }>> {
-  return readPage(reader, await scanSagas(reader, filter, states), sql`name`, request)
+  return readPage(reader, await scanSagas(reader, filter), sql`name`, request)
+}
+
+/** Searches the newest sagas in these states, and does not look up older ones by their id or key. */
+export async function searchNewest(
+  reader: BoundedReader,
+  search: string,
+  states: readonly SagaState[],
+  request: PageRequest,
+): Promise<Page<{ readonly id: string }>> {
+  const scan = await scanSagas(reader, { search }, states)
+  return readPage(
+    reader,
+    { ...scan, search: scan.search && { ...scan.search, exact: [] } },
+    sql`name`,
+    request,
+  )
 }
 
 export async function listSagasById(
@@ -154,6 +169,7 @@ export async function scanSagas(
               ...rangesOfKey(search).map((range) => sql`${range} and id <> ${search}`),
             ].map((range) => allOf(range, isSelected(reader, filter, states))),
             error: shownError(reader),
+            errorColumns: ['incarnation', 'phase', 'begun', 'reason'],
             kind: 'input',
             name: 'name',
           },
@@ -203,7 +219,8 @@ async function findRanges(
     .map((one) =>
       allOf(
         rangeOf(reader, one.state as SagaState, one.name, wanted),
-        waitsFor && isSelected(reader, { waitsFor }),
+        // The stored state `retrying` implies its wait, so the index alone can count it.
+        waitsFor && one.state !== 'retrying' && isSelected(reader, { waitsFor }),
         types && isSelected(reader, { types }),
       ),
     )

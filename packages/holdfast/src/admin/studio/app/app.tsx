@@ -11,7 +11,7 @@ import { SearchBox } from './parts/filters.tsx'
 import { Empty } from './parts/states.tsx'
 import { switchTheme } from './preferences.ts'
 import { type AppRoute, href, useRoute } from './route.ts'
-import { SECTIONS } from './sections.ts'
+import { SECTIONS, setUsesSagas, titleOf } from './sections.ts'
 import { type Read, useRead } from './use-read.ts'
 import { AuditScreen } from './views/audit.tsx'
 import { DeadLetterScreen } from './views/dead-letter.tsx'
@@ -36,9 +36,11 @@ export function App() {
   const stores = access.value?.stores
   const label = stores ? `Store ${selectedStore() ?? stores[0]}: ${database?.label ?? ''}` : database?.label
   const { view, params } = route
+  setUsesSagas(now.value?.usesSagas ?? false)
+  const title = titleOf(view) ?? params.name ?? 'Search'
   useLayoutEffect(() => {
-    document.title = `${SECTIONS.find((section) => section.view === view)?.title ?? params.name ?? 'Search'} · ${database?.name ?? 'Holdfast'}`
-  }, [view, params.name, database?.name])
+    document.title = `${title} · ${database?.name ?? 'Holdfast'}`
+  }, [title, database?.name])
   useLayoutEffect(() => {
     document.querySelector('main')?.focus({ preventScroll: true })
     scrollTo(0, 0)
@@ -101,7 +103,7 @@ function View({ route: { view, params }, now }: { route: AppRoute; now: Read<Now
       return id ? <MessageScreen id={id} /> : <OutboxScreen params={params} />
     case 'dead-letters':
       return id ? <DeadLetterScreen id={id} /> : <DeadLettersScreen params={params} />
-    case 'sagas':
+    case 'work':
       return id ? <SagaScreen id={id} /> : <SagasScreen params={params} />
     case 'kind':
       return <KindScreen params={params} now={now.value} />
@@ -126,16 +128,17 @@ function Navigation({ current, now }: { current: string; now: Now | undefined })
   const figures = now && statsOf(now)
   const alerts: Record<string, [Count | null | undefined, string]> = {
     'dead-letters': [figures?.deadLetters, 'Dead letters'],
-    sagas: [figures?.sagas, 'Stuck or failed'],
+    work: [figures?.sagas, 'Stuck or failed'],
   }
   const isUnused: Record<string, boolean> = { 'two-phase': !now?.usesTwoPhase, replicas: !now?.usesReplicas }
   return (
     <nav aria-label="Views">
-      {SECTIONS.filter(({ view }) => view === current || !isUnused[view]).map(({ view, title, icon }) => {
+      {SECTIONS.filter(({ view }) => view === current || !isUnused[view]).map(({ view, icon }) => {
         const [count, meaning] = alerts[view] ?? []
         return (
           <a key={view} href={href(view)} aria-current={view === current ? 'page' : undefined}>
-            <Icon path={icon} /> {title} {count && count.value > 0 && <b title={meaning}>{amount(count)}</b>}
+            <Icon path={icon} /> {titleOf(view)}{' '}
+            {count && count.value > 0 && <b title={meaning}>{amount(count)}</b>}
           </a>
         )
       })}

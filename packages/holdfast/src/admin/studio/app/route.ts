@@ -2,7 +2,7 @@ import { useLayoutEffect, useState } from 'preact/hooks'
 
 export type Params = Readonly<Record<string, string | undefined>>
 
-/** The parsed fragment of the URL, such as `#/sagas?state=stuck`. */
+/** The parsed fragment of the URL, such as `#/work?state=stuck`. */
 export interface AppRoute {
   readonly view: string
   readonly params: Params

@@ -2,9 +2,9 @@
 export const SECTIONS = [
   { view: 'now', title: 'Now', key: 'n', icon: 'M1.5 8h3l2-5 3 10 2-5h3' },
   {
-    view: 'sagas',
-    title: 'Jobs and sagas',
-    key: 's',
+    view: 'work',
+    title: 'Jobs',
+    key: 'w',
     icon: 'M2 2h4v4H2zM10 10h4v4h-4zM4 6v4a2 2 0 0 0 2 2h4',
   },
   {
@@ -20,3 +20,16 @@ export const SECTIONS = [
   { view: 'replicas', title: 'Replicas', key: 'r', icon: 'M6 6h8v8H6zM3.5 10H2V2h8v1.5' },
   { view: 'audit', title: 'Audit log', key: 'a', icon: 'M3 2h10v12H3zM6 6h4M6 9.5h4' },
 ] as const
+
+let usesSagas = false
+
+export function setUsesSagas(value: boolean): void {
+  usesSagas = value
+}
+
+/** Returns the title of a section. A store that has only jobs never shows the word "saga". */
+export function titleOf(view: string): string | undefined {
+  return view === 'work' && usesSagas
+    ? 'Jobs and sagas'
+    : SECTIONS.find((section) => section.view === view)?.title
+}

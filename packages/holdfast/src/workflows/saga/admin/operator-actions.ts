@@ -81,7 +81,7 @@ function decideRetry(saga: JournalTree, from: string | undefined, accepted?: rea
   if (from !== undefined)
     return saga.hasEnded || saga.state === 'stuck' || saga.waitsForCode
       ? approveRestart(planRetry(saga, { from }), accepted)
-      : { refusal: `is ${saga.state}; only a saga that has ended, is stuck or waits for code can go back` }
+      : { refusal: `is ${saga.state}; it can go back only if it has ended, is stuck or waits for code` }
   if (saga.state === 'stuck') {
     const { code, during } = parseError(saga.reason ?? '')
     // No key protects the writes that a callback has committed by itself.
@@ -166,8 +166,8 @@ async function resume(tx: Transaction, saga: JournalTree): Promise<void> {
 
 // --- skip --------------------------------------------------------------------------------------------------
 
-/** The `error` of a call whose result an operator has given. */
-const SKIPPED = JSON.stringify({ name: 'Skipped', message: 'an operator has skipped this call' })
+/** The `error` of a call whose result an operator has given, and the `failure` of one whose compensation or confirmation was skipped. */
+export const SKIPPED = JSON.stringify({ name: 'Skipped', message: 'an operator has skipped this call' })
 
 interface FailingCall {
   readonly row: CallRow
@@ -198,7 +198,7 @@ function decideSkip(
     if (skipped !== undefined && (step !== undefined || saga.hasGivenUp))
       return decideCorrection(saga, { ...skipped, result: text }, acceptRepeats)
     const call = step === undefined ? 'a failed call' : `a failed call named "${step}"`
-    return { refusal: `does not have ${call} to skip; see its actions with "holdfast sagas show"` }
+    return { refusal: `does not have ${call} to skip` }
   }
   if (others.length > 0) {
     const names = [failing, ...others].map(({ row }) => `"${row.step}"`).join(', ')
@@ -226,7 +226,7 @@ function markSkipped(tx: Transaction, saga: JournalTree, { row, phase }: Failing
   const outcome =
     row.stage === STAGE.begun
       ? sql`stage = ${STAGE.settled}, outcome = 'done', result = ${result}, error = ${SKIPPED}, settled_at_ms = ${dialect.nowMs}`
-      : sql`stage = ${phase === 'confirm' ? STAGE.confirmed : STAGE.compensated}, finished_at_ms = ${dialect.nowMs}`
+      : sql`stage = ${phase === 'confirm' ? STAGE.confirmed : STAGE.compensated}, failure = ${SKIPPED}, finished_at_ms = ${dialect.nowMs}`
   return tx.execute(
     sql`update ${table('saga_call')} set ${outcome}, attempts = 0, failures = 0, due_at_ms = null
       where incarnation = ${saga.incarnation} and position = ${row.position}`,

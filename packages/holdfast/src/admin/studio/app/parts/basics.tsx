@@ -3,7 +3,7 @@ import { isOwnFrame } from '../../../api/model/content.ts'
 import type { Content, ErrorView } from '../../../api/model.ts'
 import { ageOf, duration, formatCounted, indented } from '../format.ts'
 import { currentRoute, href } from '../route.ts'
-import { SECTIONS } from '../sections.ts'
+import { titleOf } from '../sections.ts'
 
 export type Tone = 'plain' | 'good' | 'busy' | 'warn' | 'bad'
 
@@ -37,8 +37,7 @@ export function Breadcrumb({ children }: Parent) {
   const { view } = currentRoute()
   return (
     <p class="breadcrumb">
-      <a href={href(view)}>{SECTIONS.find((section) => section.view === view)?.title}</a> /{' '}
-      <code>{children}</code>
+      <a href={href(view)}>{titleOf(view)}</a> / <code>{children}</code>
     </p>
   )
 }

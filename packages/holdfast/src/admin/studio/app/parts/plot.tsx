@@ -1,10 +1,8 @@
-import { useEffect, useRef } from 'preact/hooks'
-import uPlot from 'uplot'
+import { useState } from 'preact/hooks'
 import type { History } from '../../../api/model.ts'
 
 const MINUTE_MS = 60_000
 const MINUTES = 1_440
-const HEIGHT = 130
 
 interface PlotProps {
   readonly title: string
@@ -14,61 +12,54 @@ interface PlotProps {
   readonly format: (value: number) => string
 }
 
+const clockTime = (atMs: number) => new Date(atMs).toTimeString().slice(0, 5)
+
 /** Plots one value for each minute, for at least an hour. Nobody measures the lag while no worker runs, so its line bridges that time. */
 export function Plot({ title, history: { minutes, nowMs }, field, tone, format }: PlotProps) {
-  const box = useRef<HTMLDivElement>(null)
-  const values = new Map(minutes.map((minute) => [minute.atMs, minute[field]]))
-  useEffect(() => {
-    const element = box.current as HTMLDivElement
-    const lastMs = minutes.at(-1)?.atMs ?? nowMs
-    const length = Math.min(MINUTES, Math.max(60, (lastMs - (minutes[0]?.atMs ?? lastMs)) / MINUTE_MS + 1))
-    const times = Array.from({ length }, (_, i) => lastMs - (length - 1 - i) * MINUTE_MS)
-    // A canvas cannot use CSS variables, so the colours are read from the element.
-    const style = getComputedStyle(element)
-    const axis = {
-      stroke: () => style.outlineColor,
-      grid: { stroke: () => style.borderColor, width: 1 },
-      ticks: { show: false },
-    }
-    const plot = new uPlot(
-      {
-        width: element.clientWidth,
-        height: HEIGHT,
-        ms: 1,
-        cursor: { y: false, drag: { x: false } },
-        scales: { y: { range: (_, __, max) => [0, Math.max(4, max)] } },
-        series: [
-          { label: 'Time' },
-          {
-            label: title,
-            stroke: () => style.color,
-            width: 1.5,
-            spanGaps: true,
-            points: { show: false },
-            value: (_, value) => (value === null ? '–' : format(value)),
-          },
-        ],
-        axes: [
-          { ...axis, size: 24, space: 70, values: '{HH}:{mm}' },
-          { ...axis, size: 56, values: (_, ticks) => ticks.map(format) },
-        ],
-      },
-      [times, times.map((atMs) => (values.has(atMs) ? (values.get(atMs) ?? null) : 0))],
-      element,
-    )
-    const resized = new ResizeObserver(() => plot.setSize({ width: element.clientWidth, height: HEIGHT }))
-    resized.observe(element)
-    return () => {
-      resized.disconnect()
-      plot.destroy()
-    }
-  }, [minutes])
+  const [pointed, setPointed] = useState<number | null>(null)
+  const recorded = new Map(minutes.map((minute) => [minute.atMs, minute[field]]))
+  const lastMs = minutes.at(-1)?.atMs ?? nowMs
+  const last = Math.min(MINUTES - 1, Math.max(60, (lastMs - (minutes[0]?.atMs ?? lastMs)) / MINUTE_MS))
+  const timeAt = (i: number) => lastMs - Math.round(last - i) * MINUTE_MS
+  const values = Array.from({ length: last + 1 }, (_, i) =>
+    recorded.has(timeAt(i)) ? (recorded.get(timeAt(i)) ?? null) : 0,
+  )
+  const max = Math.max(...values.map(Number))
+  const points = values.flatMap((value, i) => (value === null ? [] : [[i, 100 - (98 * value) / (max || 1)]]))
+  const value = pointed === null ? null : (values[pointed] ?? null)
+  function point(event: PointerEvent): void {
+    const { left, width } = (event.currentTarget as Element).getBoundingClientRect()
+    setPointed(Math.round(((event.clientX - left) / width) * last))
+  }
   return (
     <figure class={`plot ${tone}`}>
       <figcaption>
-        {title} <span class="muted">up to {format(Math.max(0, ...[...values.values()].map(Number)))}</span>
+        {title}{' '}
+        <span class="muted">
+          {pointed === null
+            ? `up to ${format(max)}`
+            : `${value === null ? 'unknown' : format(value)} at ${clockTime(timeAt(pointed))}`}
+        </span>
       </figcaption>
-      <div ref={box} />
+      <svg
+        viewBox={`0 0 ${last} 100`}
+        preserveAspectRatio="none"
+        onPointerMove={point}
+        onPointerLeave={() => setPointed(null)}
+      >
+        <title>{`${title} per minute`}</title>
+        <path
+          class="grid"
+          d={`M0 2h${last}M0 51h${last}M0 100h${last}${pointed === null ? '' : `M${pointed} 0v100`}`}
+        />
+        <path class="area" d={`M${points[0]?.[0] ?? 0} 100 ${points.join(' ')}V100`} />
+        <polyline points={points.join(' ')} />
+      </svg>
+      <p class="muted">
+        {[0, last / 2, last].map((i) => (
+          <span key={i}>{clockTime(timeAt(i))}</span>
+        ))}
+      </p>
     </figure>
   )
 }

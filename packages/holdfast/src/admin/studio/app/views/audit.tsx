@@ -1,3 +1,4 @@
+import { describeEntry } from '../../../api/model/kinds.ts'
 import { Outcomes, Results } from '../actions/progress.tsx'
 import { Badge, Heading, Panel, Payload, Time } from '../parts/basics.tsx'
 import { Loaded } from '../parts/states.tsx'
@@ -19,14 +20,14 @@ export function AuditScreen({ params }: { params: Params }) {
                 idOf={({ id }) => id}
                 empty="No actions yet"
                 columns={[
-                  { title: 'Action', kind: 'id', cell: ({ action }) => action },
+                  { title: 'Action', kind: 'id', cell: (entry) => describeEntry(entry).action },
                   {
                     title: 'Applied to',
                     kind: 'text',
                     cell: (entry) => (
                       <details>
                         <summary>
-                          <code>{entry.filter}</code>
+                          <code>{describeEntry(entry).filter}</code>
                         </summary>
                         {entry.value && <Payload content={entry.value} />}
                         <Results {...entry} />

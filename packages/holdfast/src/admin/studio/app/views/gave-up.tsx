@@ -16,7 +16,7 @@ export function FailureGroups({
   only,
 }: Omit<Groups<FailureGroup>, 'total'> & { only?: FailureGroup['kind'] }) {
   const rows = groups.filter(({ kind }) => kind === (only ?? kind))
-  const hrefOf = (group: FailureGroup) => href(group.kind, filterOf(group))
+  const hrefOf = (group: FailureGroup) => href(group.kind === 'sagas' ? 'work' : group.kind, filterOf(group))
   return (
     <div class="groups">
       <Table

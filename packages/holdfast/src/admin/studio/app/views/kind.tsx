@@ -91,7 +91,7 @@ function LagNotice({ lag: { lagMs, why, sagaId } }: { lag: Lag }) {
       <p>
         <b>Work has waited for {duration(lagMs)}.</b> {why}.
       </p>
-      {sagaId !== null && <a href={href('sagas', { id: sagaId })}>Show the oldest</a>}
+      {sagaId !== null && <a href={href('work', { id: sagaId })}>Show the oldest</a>}
     </div>
   )
 }

@@ -23,7 +23,7 @@ export function KindsPanel({ lags }: { lags: readonly Lag[] }) {
               rows={kinds}
               idOf={({ id }) => id}
               hrefOf={hrefOfKind}
-              empty="No job, saga or consumer has run yet"
+              empty="No worker has run yet"
               columns={[
                 { title: 'Name', kind: 'text', cell: (kind) => <Name kind={kind} /> },
                 ...stateColumns(kinds),
@@ -62,7 +62,7 @@ export function sourceOf({ id, topic }: KindView): string {
 }
 
 export function hrefOfState(kind: KindView, state: SagaState): string {
-  if (kind.topic === null) return href('sagas', { name: kind.name, state })
+  if (kind.topic === null) return href('work', { name: kind.name, state })
   const place = { source: sourceOf(kind), topic: kind.topic }
   if (state === 'failed') return href('dead-letters', place)
   return href('outbox', { ...place, state: state === 'queued' ? state : 'parked' })

@@ -39,14 +39,14 @@ const TILES: readonly {
   {
     figure: 'sagas',
     title: 'Stuck or failed',
-    meaning: 'Jobs and sagas that gave up',
+    meaning: 'Work that gave up',
     tone: 'bad',
   },
   {
     figure: 'retrying',
     title: 'Retrying',
-    meaning: 'Jobs and sagas whose last attempt failed',
-    link: href('sagas', { state: 'retrying' }),
+    meaning: 'Work whose last attempt failed',
+    link: href('work', { state: 'retrying' }),
     tone: 'warn',
   },
   {
@@ -91,7 +91,7 @@ export function Overview({ read }: { read: Read<Now> }) {
             ))}
             <KindsPanel lags={now.lags} />
             {now.gaveUp && (
-              <Panel title="Gave up" hint="Failed jobs, stuck sagas and dead letters, by cause">
+              <Panel title="Gave up" hint="Failed or stuck work and dead letters, by cause">
                 <FailureGroups {...now.gaveUp} />
               </Panel>
             )}
@@ -132,7 +132,7 @@ function Lags({ lags }: { lags: readonly Lag[] }) {
 }
 
 function hrefOfLag({ kind, name, topic, messages, sagaId }: Lag): string {
-  if (sagaId !== null) return href('sagas', { id: sagaId })
+  if (sagaId !== null) return href('work', { id: sagaId })
   if (messages !== null) return href('outbox', { state: messages })
   if (kind === 'saga' || kind === 'consumer') return hrefOfKind({ name, topic })
   return href({ 'two-phase': 'two-phase', schedule: 'schedules', outbox: 'outbox', topic: 'outbox' }[kind])
@@ -192,7 +192,7 @@ function Tiles({ now }: { now: Now }) {
   const isStuck = Boolean(now.failing?.stuck.value)
   const links: Partial<Record<keyof Figures, string>> = {
     lagMs: now.lags[0] ? hrefOfLag(now.lags[0]) : href('outbox'),
-    sagas: href('sagas', { state: isStuck ? 'stuck' : 'failed' }),
+    sagas: href('work', { state: isStuck ? 'stuck' : 'failed' }),
   }
   // The overview covers only this database. `twoPhase` also finds undecided transactions in other databases.
   const twoPhase = useRead('twoPhase').value

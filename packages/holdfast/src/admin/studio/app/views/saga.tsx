@@ -19,9 +19,7 @@ export function SagaScreen({ id }: { id: string }) {
       <Loaded
         read={read}
         absent={
-          <Empty title="This job or saga does not exist">
-            It was never started, or it has ended and was deleted.
-          </Empty>
+          <Empty title="Nothing has this id">It was never started, or it has ended and was deleted.</Empty>
         }
       >
         {(saga) => <Details saga={saga} />}
@@ -33,6 +31,7 @@ export function SagaScreen({ id }: { id: string }) {
 function Details({ saga }: { saga: SagaDetailsView }) {
   const { id, waitsFor, parentId, actions, deadLetters } = saga
   const noun = NOUNS[saga.type]
+  const [first] = saga.latestAttempts
   // Hide replies here, because the timeline already shows them as the results of their calls.
   const signals = saga.signals.filter(({ name }) => !name.startsWith('reply:'))
   return (
@@ -41,13 +40,17 @@ function Details({ saga }: { saga: SagaDetailsView }) {
         <Facts
           facts={{
             [capitalized(saga.type)]: <a href={href('kind', { name: saga.name })}>{saga.name}</a>,
-            Key: saga.key && <a href={href('sagas', { key: saga.key })}>{saga.key}</a>,
+            Key: saga.key && <a href={href('work', { key: saga.key })}>{saga.key}</a>,
             'Waits for': waitsFor && WAITS[waitsFor],
             Created: <Time atMs={saga.startedAtMs} />,
             Due: saga.dueAtMs ? <Time atMs={saga.dueAtMs} /> : null,
+            'First attempt':
+              first?.number === 1
+                ? `after ${duration(Math.max(0, first.beganAtMs - saga.startedAtMs))}`
+                : null,
             Ended: saga.endedAtMs && <Time atMs={saga.endedAtMs} />,
             Duration: saga.durationMs === null ? null : duration(saga.durationMs),
-            Parent: parentId && <a href={href('sagas', { id: parentId })}>{parentId}</a>,
+            Parent: parentId && <a href={href('work', { id: parentId })}>{parentId}</a>,
             Cancellation: saga.cancelRequested ? 'requested' : null,
           }}
         />

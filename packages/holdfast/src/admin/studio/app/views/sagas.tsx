@@ -16,6 +16,7 @@ import { AGES, Chips, FilterChoice, SearchBox } from '../parts/filters.tsx'
 import { Loaded } from '../parts/states.tsx'
 import { type Column, Pager, type Selection, Table } from '../parts/table.tsx'
 import { href, hrefWith, type Params, queryOf } from '../route.ts'
+import { titleOf } from '../sections.ts'
 import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
 import { STATES, StatusBadge, USUAL_STATES, WAITS } from './saga-states.tsx'
 
@@ -24,7 +25,7 @@ export function SagasScreen({ params }: { params: Params }) {
   const kind = kinds.find(({ name }) => name === params.name)
   return (
     <>
-      <Heading title="Jobs and sagas">
+      <Heading title={titleOf('work') ?? ''}>
         Newest first. Open one to see its attempts or its timeline.{' '}
         {kind && <a href={href('kind', { name: kind.name })}>Show the charts and limits of {kind.name}</a>}
       </Heading>
@@ -154,7 +155,7 @@ export function SagaTable({ sagas, selection, showsNames = true }: SagaTableProp
         rows={sagas}
         selection={selection}
         idOf={({ id }) => id}
-        hrefOf={({ id }) => href('sagas', { id })}
+        hrefOf={({ id }) => href('work', { id })}
         empty="Nothing matches"
         columns={columns.filter(({ cell }) => sagas.some((saga) => cell(saga) !== null))}
       />

@@ -5,6 +5,7 @@ import { Heading, Panel, Time } from '../parts/basics.tsx'
 import { Empty, Loaded } from '../parts/states.tsx'
 import { Table } from '../parts/table.tsx'
 import { href } from '../route.ts'
+import { titleOf } from '../sections.ts'
 import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
 import { DeadLetterTable } from './dead-letters.tsx'
 import { LockSummary } from './locks.tsx'
@@ -12,7 +13,11 @@ import { MessageTable } from './outbox.tsx'
 import { SagaTable } from './sagas.tsx'
 
 export function SearchScreen({ text }: { text: string }) {
+  // An index answers these two at once, so their rows do not wait for the search of the inputs.
+  const byId = useRead('sagas', { filter: { ids: [text] } }, SEARCH_POLL_MS).value?.items ?? []
+  const byKey = useRead('sagas', { filter: { key: text }, limit: 20 }, SEARCH_POLL_MS).value?.items ?? []
   const read = useRead('find', text, SEARCH_POLL_MS)
+  const work = read.value?.sagas ?? [...byId, ...byKey.filter(({ id }) => id !== text)]
   const events = useEvents(text)
   const all = (view: string) => <a href={href(view, { search: text })}>Show all matches</a>
   return (
@@ -20,14 +25,14 @@ export function SearchScreen({ text }: { text: string }) {
       <Heading title={`Results for “${text}”`}>
         Up to 20 of each kind. Open a row to see its details and actions.
       </Heading>
+      {work.length > 0 && (
+        <Panel title={titleOf('work') ?? ''} tools={all('work')}>
+          <SagaTable sagas={work} />
+        </Panel>
+      )}
       <Loaded read={read}>
         {({ sagas, deadLetters, messages, locks, notes }) => (
           <>
-            {sagas.length > 0 && (
-              <Panel title="Jobs and sagas" tools={all('sagas')}>
-                <SagaTable sagas={sagas} />
-              </Panel>
-            )}
             {deadLetters.length > 0 && (
               <Panel title="Dead letters" tools={all('dead-letters')}>
                 <DeadLetterTable deadLetters={deadLetters} />
@@ -69,8 +74,8 @@ export function SearchScreen({ text }: { text: string }) {
             )}
             {!events.status && [sagas, deadLetters, messages, locks, events.items].flat().length === 0 && (
               <Empty title="Nothing found">
-                The search covers jobs, sagas, dead letters, waiting messages and locks. Handled events are
-                found by their exact key, while the queue in the database retains them.
+                The search covers {titleOf('work')?.toLowerCase()}, dead letters, waiting messages and locks.
+                Handled events are found by their exact key, while the queue in the database retains them.
               </Empty>
             )}
             {notes.map((note) => (

@@ -43,7 +43,7 @@ function describeState(now: Now): string {
 
 function describeMatches({ sagas, deadLetters, messages, locks }: FoundItems): string {
   const counts = Object.entries({
-    'Jobs and sagas': sagas,
+    Work: sagas,
     'Dead letters': deadLetters,
     'Waiting messages': messages,
     Locks: locks,

@@ -12,6 +12,7 @@ const STATUS: Record<TimelineEntry['status'], [string, Tone]> = {
   done: ['done', 'good'],
   refused: ['refused, without effect', 'warn'],
   failed: ['failed, effect unknown', 'bad'],
+  skipped: ['skipped by an operator', 'warn'],
   decided: ['', 'plain'],
 }
 
@@ -60,7 +61,7 @@ function Call({ entry, saga }: { entry: TimelineEntry; saga: SagaDetailsView }) 
             </>
           )}
         </span>
-        {childId && <a href={href('sagas', { id: childId })}>Open the child</a>}
+        {childId && <a href={href('work', { id: childId })}>Open the child</a>}
         {result && (
           <details>
             <summary>Result</summary>
