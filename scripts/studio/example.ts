@@ -3,6 +3,7 @@ import { openRunFolder } from '#support/run-folder'
 import { studio } from '../../packages/holdfast/test/admin/on-store.ts'
 import { listen } from '../../packages/holdfast/test/admin/studio/http.ts'
 import { startBadNight } from './bad-night.ts'
+import { startBusyJobs } from './busy-jobs.ts'
 
 /** Serves the studio for a temporary database, which is deleted when the process exits. */
 export async function startExample(port = 0) {
@@ -16,6 +17,7 @@ export async function startExample(port = 0) {
   const log = { warn: console.warn, error: console.error }
   console.warn = console.error = () => {}
   const { store, bank, orders } = await startBadNight(postgres.url)
+  await startBusyJobs(postgres.url)
   // The data is invented and the port is on loopback, so the example has no login.
   const handler = studio(store, {
     authorize: () => 'demo',

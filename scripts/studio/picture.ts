@@ -4,9 +4,9 @@ import { startExample } from './example.ts'
 
 const { url } = await startExample()
 const browser = await launchChromium()
-const page = await browser.newPage({ viewport: { width: 1360, height: 820 } })
+const page = await browser.newPage({ viewport: { width: 1360, height: 1000 } })
 await page.goto(url)
-await page.getByText('review-refund').waitFor()
+await page.getByRole('link', { name: /running in export-orders/ }).waitFor()
 await page.screenshot({ path: 'docs/images/studio.png' })
 await browser.close()
 process.exit(0)

@@ -24,7 +24,7 @@ export function printSagaTimeline(saga: SagaDetailsView): string[] {
     ['id', saga.id],
     ...(saga.key === null ? [] : [['key', saga.key]]),
     ['state', `${state}${saga.cancelRequested && saga.endedAtMs === null ? ' (cancel requested)' : ''}`],
-    ['started', new Date(saga.startedAtMs).toISOString()],
+    [saga.type === 'saga' ? 'started' : 'created', new Date(saga.startedAtMs).toISOString()],
     ...(saga.endedAtMs === null ? [] : [['ended', `${new Date(saga.endedAtMs).toISOString()}`]]),
     ...(saga.parentId === null ? [] : [['child of', saga.parentId]]),
     ['input', truncateToLine(saga.input?.text ?? '-', 70)],

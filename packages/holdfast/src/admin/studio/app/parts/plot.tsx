@@ -27,6 +27,7 @@ export function Plot({ title, history: { minutes, nowMs }, field, tone, format }
   const max = Math.max(...values.map(Number))
   const points = values.flatMap((value, i) => (value === null ? [] : [[i, 100 - (98 * value) / (max || 1)]]))
   const value = pointed === null ? null : (values[pointed] ?? null)
+  const peak = max === 0 ? 'none' : `up to ${format(max)}`
   function point(event: PointerEvent): void {
     const { left, width } = (event.currentTarget as Element).getBoundingClientRect()
     setPointed(Math.round(((event.clientX - left) / width) * last))
@@ -37,7 +38,7 @@ export function Plot({ title, history: { minutes, nowMs }, field, tone, format }
         {title}{' '}
         <span class="muted">
           {pointed === null
-            ? `up to ${format(max)}`
+            ? peak
             : `${value === null ? 'unknown' : format(value)} at ${clockTime(timeAt(pointed))}`}
         </span>
       </figcaption>
