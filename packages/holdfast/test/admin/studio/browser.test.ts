@@ -157,7 +157,7 @@ describe('views', () => {
   })
 
   it('colours only the compensation that has failed', async () => {
-    await open(`sagas?id=${night.orders.stuckCompensating[0]}`)
+    await open(`work?id=${night.orders.stuckCompensating[0]}`)
     await see('Began to compensate')
     expect(await page.locator('.timeline > li.bad > div > b').allTextContents()).toEqual([
       expect.stringMatching(/^Compensate /),
@@ -308,7 +308,7 @@ describe('actions', () => {
 
   it('retries the dead letter for which an order waits', async () => {
     const [id] = night.orders.withoutCourier
-    await open('sagas?waitsFor=reply')
+    await open('work?waitsFor=reply')
     await button('Cancel').waitFor()
     expect(await button('Signal').count()).toBe(0)
     await findOrder(id)
@@ -327,7 +327,7 @@ describe('actions', () => {
 
   it('skips a step', async () => {
     const id = night.orders.stuckAfterPivot[1]
-    await open(`sagas?id=${id}`)
+    await open(`work?id=${id}`)
     await button('Skip step').click()
     await button('Continue').click()
     await confirm('Skip step in 1 saga')
@@ -337,7 +337,7 @@ describe('actions', () => {
 
   it('compensates the selected saga', async () => {
     const id = night.orders.stuckAfterPivot[2]
-    await open('sagas?state=stuck')
+    await open('work?state=stuck')
     await page.getByLabel(`Select ${id}`).check()
     await button('Compensate').click()
     await confirm('Compensate 1 saga')
@@ -358,7 +358,7 @@ describe('actions', () => {
   })
 
   it('signals a saga, and purges it after its end', async () => {
-    await open('sagas?id=refund-1')
+    await open('work?id=refund-1')
     await button('Signal').click()
     await page.getByLabel('Payload').fill('yes')
     await button('Continue').click()

@@ -4,7 +4,7 @@ export const SECTIONS = [
   {
     view: 'work',
     title: 'Jobs',
-    key: 'w',
+    key: 's',
     icon: 'M2 2h4v4H2zM10 10h4v4h-4zM4 6v4a2 2 0 0 0 2 2h4',
   },
   {
