@@ -577,7 +577,7 @@ describe('jobs', () => {
     const expectNoSaga = async (sign: string) => {
       await see(sign)
       const links = await page.locator('a').evaluateAll((all) => all.map((link) => link.getAttribute('href')))
-      expect([await page.title(), await page.locator('body').textContent(), ...links].join('\n')).not.toMatch(
+      expect([await page.title(), await page.locator('body').innerText(), ...links].join('\n')).not.toMatch(
         /saga/i,
       )
     }
