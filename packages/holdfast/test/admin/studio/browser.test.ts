@@ -590,7 +590,7 @@ describe('jobs', () => {
     await button('Retry').click()
     await expectNoSaga('This applies to 1 job')
     await confirm('Retry 1 job')
-    await follow('Audit log')
+    await page.getByRole('navigation').getByRole('link', { name: 'Audit log' }).click()
     await expectNoSaga('work.retry')
     await page.getByRole('navigation').getByRole('link', { name: 'Jobs' }).click()
     await expectNoSaga('mail-2')
