@@ -1,5 +1,5 @@
 import { randomInt } from 'node:crypto'
-import { readFileSync } from 'node:fs'
+import { readdirSync, readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { defaultExclude, defineConfig, type TestProjectInlineConfiguration } from 'vitest/config'
 import { BaseSequencer, type TestSpecification } from 'vitest/node'
@@ -28,6 +28,7 @@ const shared = {
   hookTimeout: 240_000,
   expect: { poll: { timeout: 120_000, interval: 10 } },
   retry: 0,
+  tags: [{ name: 'slow' }] as { name: string }[],
   pool: 'forks',
 } as const
 
@@ -53,48 +54,19 @@ const SERVERS = 'test/support/global-setup.ts'
 const KAFKA = 'packages/holdfast/test/messaging/broker/kafka'
 const LIBRARIES = 'packages/holdfast/test/integrations/libraries'
 
-/** `.ci/run` omits these files, by setting HOLDFAST_TEST_SHORT. `.ci/run --all` runs them. */
-const ONLY_IN_FULL_RUN = [
-  // Clusters and sick servers. The default path needs none of these servers.
-  '**/concurrency/lock/{clusters,sick-nodes,redis-failover,redis-servers}.fault.test.ts',
-  '**/messaging/broker/{servers-go-back,nats,nats-loses-end,rabbitmq}.fault.test.ts',
-  '**/workflows/two-phase/{failover,killed-and-down}.fault.test.ts',
-  '**/cli/locks-engines.e2e.test.ts',
-  'test/shards/servers.fault.test.ts',
-  'test/docs/integration-guides.e2e.test.ts',
-  // Bursts of callbacks on every library.
-  `${LIBRARIES}/bursts.e2e.test.ts`,
-  // A migration of a million rows.
-  '**/store/migrations/under-load.fault.test.ts',
-  // The plans for a large backlog.
-  'test/idle/no-jit.e2e.test.ts',
-  'test/idle/waiting-jobs.e2e.test.ts',
-  // Rates of idle processes.
-  'test/idle/growth.e2e.test.ts',
-  'test/idle/many-stores.e2e.test.ts',
-  // Other versions of Node.
-  'test/package/pack.e2e.test.ts',
-  // Long random runs.
-  '**/race/search/sleep-sets.e2e.test.ts',
-  '**/replication/replica/{convergence,many-records}.fault.test.ts',
-  '**/workflows/saga/model/model.e2e.test.ts',
-  // The long searches of the tools. The tests of their verdicts stay.
-  '**/cli/hunt/{command,first-run,proxy,schedules,spellings}.e2e.test.ts',
-  '**/race/{own-code,variants,withdraw,isolation,remedy/remedies,search/replay}.e2e.test.ts',
-  '**/cli/{hunt/half-done,race/exit-codes,race/temporary-database}.e2e.test.ts',
-  '**/race/sandbox/{async-work,http}.e2e.test.ts',
-  // Further examples, and the cleanup after an interrupted test run.
-  'test/demo/{saga,two-phase,replicas}-flow.e2e.test.ts',
-  'test/demo/demo.e2e.test.ts', // the step `demo` runs the same program
-  'test/docs/guides.e2e.test.ts',
-  'test/examples/bank.e2e.test.ts',
-  'test/interrupted/interrupted.fault.test.ts',
-  // Without these files, Kafka, Python and the studio run in their short form.
-  `${KAFKA}/{guide.e2e,leaders.fault,node.fault,secure.db}.test.ts`,
-  'test/python/{guides.e2e,hunt,hunt-first-run,rolling-deploy.fault,thrift-steps.fault}.test.ts',
-  '**/admin/studio/incidents.test.ts',
-]
-const omitted = [...defaultExclude, ...(process.env.HOLDFAST_TEST_SHORT ? ONLY_IN_FULL_RUN : [])]
+/**
+ * `.ci/run` omits the files whose header has this tag, by setting HOLDFAST_TEST_SHORT. `.ci/run --all` runs them. Vitest's own
+ * filter would still load each file, and report its tests as skipped.
+ */
+const isSlow = (file: string): boolean => readFileSync(pathOf(file), 'utf8').includes('@module-tag slow')
+const testFilesIn = (folder: string): string[] =>
+  readdirSync(pathOf(folder), { withFileTypes: true }).flatMap((entry) => {
+    const path = `${folder}/${entry.name}`
+    if (entry.isDirectory()) return entry.name === 'node_modules' ? [] : testFilesIn(path)
+    return path.endsWith('.test.ts') ? path : []
+  })
+const slowFiles = () => ['test', 'packages/holdfast/test', 'packages/devtools/test'].flatMap(testFilesIn).filter(isSlow)
+const omitted = [...defaultExclude, ...(process.env.HOLDFAST_TEST_SHORT ? slowFiles() : [])]
 const exclude = [...omitted, 'test/python/**', `${KAFKA}/**`]
 
 /** Declares a project whose tests use databases, brokers and processes. */

@@ -81,7 +81,7 @@ export function sidebar() {
     }),
   }))
   const missing = [...PAGES.keys()].filter(
-    (page) => /^(?!docs\/design\/\d).*\.md$/.test(page) && !listed.has(page),
+    (page) => /^(?!docs\/design\/(?!README)).*\.md$/.test(page) && !listed.has(page),
   )
   if (missing.length > 0) throw new Error(`docs/README.md does not list ${missing.join(', ')}`)
   return groups

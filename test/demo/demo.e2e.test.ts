@@ -1,4 +1,7 @@
-/** Runs the demo as a child process, and checks its results and its cleanup. */
+/**
+ * Runs the demo as a child process, and checks its results and its cleanup.
+ * @module-tag slow
+ */
 
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { type AddressInfo, connect, createServer } from 'node:net'

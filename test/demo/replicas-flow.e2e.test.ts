@@ -1,4 +1,7 @@
-/** Tests `npm start -- --flow replicas` and its audit. */
+/**
+ * Tests `npm start -- --flow replicas` and its audit.
+ * @module-tag slow
+ */
 import { expect, it } from 'vitest'
 import { audit, type SiteDump } from '../../examples/food-delivery/replicas/audit.ts'
 import type { Entry, Reading, SiteName } from '../../examples/food-delivery/replicas/operations.ts'

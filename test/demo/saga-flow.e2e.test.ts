@@ -1,4 +1,7 @@
-/** Runs `npm start -- --flow saga` as a child process. */
+/**
+ * Runs `npm start -- --flow saga` as a child process.
+ * @module-tag slow
+ */
 import { expect, it } from 'vitest'
 import { runFlow } from './start-demo.ts'
 

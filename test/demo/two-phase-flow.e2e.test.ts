@@ -1,4 +1,7 @@
-/** Runs `npm start -- --flow two-phase` against the PostgreSQL server of the test suite. */
+/**
+ * Runs `npm start -- --flow two-phase` against the PostgreSQL server of the test suite.
+ * @module-tag slow
+ */
 import { expect, inject, it } from 'vitest'
 import { readFlow } from '../../examples/food-delivery/flows.ts'
 import { readTwoPhaseOptions } from '../../examples/food-delivery/two-phase/options.ts'

@@ -1,4 +1,7 @@
-/** Follows the guides to brokers, hosts and operations. The guide to Kafka runs with Kafka's other tests. */
+/**
+ * Follows the guides to brokers, hosts and operations. The guide to Kafka runs with Kafka's other tests.
+ * @module-tag slow
+ */
 import { it, onTestFinished } from 'vitest'
 import { freePorts } from '#support/ports'
 import { ownNats, ownRabbitmq, redisServer, zookeeperServer } from '#support/servers'

@@ -1,4 +1,7 @@
-/** Runs the bank example from the command line, with fewer deposits than the default. */
+/**
+ * Runs the bank example from the command line, with fewer deposits than the default.
+ * @module-tag slow
+ */
 import { spawnSync } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import { describe, expect, inject, it } from 'vitest'

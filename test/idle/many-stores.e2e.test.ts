@@ -1,3 +1,4 @@
+/** @module-tag slow */
 import { setTimeout as sleep } from 'node:timers/promises'
 import * as v from 'valibot'
 import { beforeEach, expect, it } from 'vitest'

@@ -1,6 +1,7 @@
 /**
  * PostgreSQL compiles a statement at each run if its estimated cost exceeds `jit_above_cost`, which can take a second.
  * Not every build has the compiler, so this test reads the estimates.
+ * @module-tag slow
  */
 import { holdfast } from 'holdfast/pg'
 import pg from 'pg'

@@ -1,4 +1,7 @@
-/** The cost of a worker must not grow with the work that waits. `npm run bench -- growth` measures up to a million jobs. */
+/**
+ * The cost of a worker must not grow with the work that waits. `npm run bench -- growth` measures up to a million jobs.
+ * @module-tag slow
+ */
 import { expect, it, onTestFinished } from 'vitest'
 import { freshDatabase } from '#support/postgres'
 import { Process, times } from './growth.ts'

@@ -1,5 +1,6 @@
 /**
  * Packs both packages with the README's own lines, and uses the production package with each supported Node version.
+ * @module-tag slow
  */
 import { spawnSync } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'

@@ -1,4 +1,7 @@
-/** Follows the guides for Django and FastAPI in one shell: saves their files, runs their commands, and checks the output. */
+/**
+ * Follows the guides for Django and FastAPI in one shell: saves their files, runs their commands, and checks the output.
+ * @module-tag slow
+ */
 
 import { spawn } from 'node:child_process'
 import { appendFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'

@@ -1,4 +1,7 @@
-/** Runs `holdfast hunt` on the fixtures and habits of ordinary test suites in Python. */
+/**
+ * Runs `holdfast hunt` on the fixtures and habits of ordinary test suites in Python.
+ * @module-tag slow
+ */
 import { expect, it } from 'vitest'
 import { QUICK, shop } from '../../packages/devtools/test/cli/hunt/shops.ts'
 import { python } from './python.ts'

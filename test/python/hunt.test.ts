@@ -1,4 +1,7 @@
-/** Runs `holdfast hunt` on applications in Python. */
+/**
+ * Runs `holdfast hunt` on applications in Python.
+ * @module-tag slow
+ */
 import { writeFileSync } from 'node:fs'
 import { delimiter, dirname } from 'node:path'
 import { expect, it } from 'vitest'

@@ -1,6 +1,7 @@
 /**
  * Two ThriftPy services, each with its own database and two processes behind a load balancer, go through a
  * deploy, a rollback and a second deploy. Replaced processes are killed. All options have their defaults.
+ * @module-tag slow
  */
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer } from 'node:net'

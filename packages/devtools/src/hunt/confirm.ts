@@ -1,5 +1,5 @@
 /**
- * Searches the conflicts, the most suspicious first, until the time limit expires. See docs/design/0026-hunt.md.
+ * Searches the conflicts, the most suspicious first, until the time limit expires. See docs/design/hunt.md.
  *
  * A job is the search of one example, which is two recorded calls. It usually decides several conflicts. A conflict is
  * open until a job has shown it, or until all its jobs have ended. A job ends when it has a verdict, or when all of its

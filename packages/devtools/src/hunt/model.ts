@@ -1,4 +1,4 @@
-/** The values that `holdfast` and the application's processes exchange. See docs/design/0042-hunt-at-the-wire.md. */
+/** The values that `holdfast` and the application's processes exchange. See docs/design/hunt-at-the-wire.md. */
 import { createHash } from 'node:crypto'
 import type { RaceFinding, RaceReport } from '../race/index.ts'
 import type { Frame, StepStatement } from '../race/scheduler/task.ts'

@@ -1,4 +1,7 @@
-/** Each published anomaly must be found at exactly those PostgreSQL isolation levels that permit it. */
+/**
+ * Each published anomaly must be found at exactly those PostgreSQL isolation levels that permit it.
+ * @module-tag slow
+ */
 import type pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { type FreshPool, freshPool, inTransaction } from '#support/postgres'

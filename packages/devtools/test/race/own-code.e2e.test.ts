@@ -1,6 +1,7 @@
 /**
  * Runs the explorer on Holdfast's own code. Each guarantee must hold in every schedule. Each test then
  * removes the safeguard from the SQL, and the explorer must find and classify the resulting race.
+ * @module-tag slow
  */
 
 import { holdfast } from 'holdfast/pg'

@@ -1,4 +1,7 @@
-/** The verdict must not depend on the spelling of a statement, on column names, or on the version of `pg`. */
+/**
+ * The verdict must not depend on the spelling of a statement, on column names, or on the version of `pg`.
+ * @module-tag slow
+ */
 import { randomBytes, randomUUID } from 'node:crypto'
 import pg from 'pg'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'

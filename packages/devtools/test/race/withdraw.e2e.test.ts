@@ -1,4 +1,7 @@
-/** Tests the explorer with plain `pg`, on a withdrawal and other classic races. */
+/**
+ * Tests the explorer with plain `pg`, on a withdrawal and other classic races.
+ * @module-tag slow
+ */
 
 import { once } from 'node:events'
 import { connect } from 'node:net'

@@ -1,4 +1,7 @@
-/** Runs `holdfast locks` as a process against Redis, etcd and ZooKeeper. Requires a build. */
+/**
+ * Runs `holdfast locks` as a process against Redis, etcd and ZooKeeper. Requires a build.
+ * @module-tag slow
+ */
 
 import { randomUUID } from 'node:crypto'
 import { cpSync, mkdirSync, readFileSync, symlinkSync } from 'node:fs'

@@ -1,5 +1,5 @@
 /**
- * Lists the conflicts between the recorded statements. Pure. See docs/design/0026-hunt.md.
+ * Lists the conflicts between the recorded statements. Pure. See docs/design/hunt.md.
  *
  * SQL text cannot prove that a lock works, because the locked row may not exist. A lock therefore only makes a
  * conflict less suspicious, and the search decides whether there is a race.

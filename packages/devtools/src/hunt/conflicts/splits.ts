@@ -3,7 +3,7 @@
  *
  * Two calls are not serializable only if their conflicts form a cycle. So one call has a statement that conflicts with
  * the rival, and a later one that does too. One schedule shows that cycle: the call runs up to the later statement,
- * the whole rival runs, and the call ends. This is a *split*. See docs/design/0026-hunt.md.
+ * the whole rival runs, and the call ends. This is a *split*. See docs/design/hunt.md.
  *
  * @see Ketsman, Koch, Neven, Vansummeren 2020, Deciding Robustness for Lower SQL Isolation Levels
  */

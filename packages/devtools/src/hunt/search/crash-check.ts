@@ -1,6 +1,6 @@
 /**
  * Checks whether a crash can leave a request half done. Nothing is killed: a crash leaves the rows of the last
- * commit, so these rows are saved, restored, and the request is sent again. See docs/design/0043-half-done.md.
+ * commit, so these rows are saved, restored, and the request is sent again. See docs/design/hunt-half-done.md.
  */
 import { statusClassOf } from '../../race/oracle/harm.ts'
 import type { ReportedStep } from '../../race/report/report.ts'

@@ -4,7 +4,7 @@
  * call through the proxy of copy A or B, and exits. So each run has the login, the stubs and the memory of its test.
  *
  * The tests stay paused after the last of these calls, so that they do not drop their tables. All forks are in the
- * process group of the command, and end with it. See docs/design/0055-fork-the-test.md.
+ * process group of the command, and end with it. See docs/design/hunt-forks-tests.md.
  */
 
 import { messageOf } from 'holdfast/internal'

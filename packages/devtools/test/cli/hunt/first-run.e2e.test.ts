@@ -1,4 +1,7 @@
-/** Tests as teams write them: each with its own rows and generated ids, and often without a socket. */
+/**
+ * Tests as teams write them: each with its own rows and generated ids, and often without a socket.
+ * @module-tag slow
+ */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { expect, it } from 'vitest'
 import { project } from './project.ts'

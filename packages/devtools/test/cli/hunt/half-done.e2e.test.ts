@@ -1,4 +1,7 @@
-/** Tests which requests `holdfast hunt` reports as half done after a crash. */
+/**
+ * Tests which requests `holdfast hunt` reports as half done after a crash.
+ * @module-tag slow
+ */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { expect, it } from 'vitest'
 import type { HuntFinding } from '../../../src/hunt/finding.ts'

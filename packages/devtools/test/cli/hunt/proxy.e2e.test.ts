@@ -1,4 +1,7 @@
-/** Tests how `holdfast hunt` reaches an application. test/python/hunt.test.ts has the shops in Python. */
+/**
+ * Tests how `holdfast hunt` reaches an application. test/python/hunt.test.ts has the shops in Python.
+ * @module-tag slow
+ */
 import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { type AddressInfo, connect, createServer } from 'node:net'

@@ -1,4 +1,7 @@
-/** Tests which schedules the first pass of `holdfast hunt` runs, how many, and what it tells the user meanwhile. */
+/**
+ * Tests which schedules the first pass of `holdfast hunt` runs, how many, and what it tells the user meanwhile.
+ * @module-tag slow
+ */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { expect, it } from 'vitest'
 import type { RunCounts } from '../../../src/hunt/confirm.ts'

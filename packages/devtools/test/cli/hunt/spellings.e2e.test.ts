@@ -1,4 +1,7 @@
-/** One lost update in many spellings. Each must be suspected, confirmed, named, and removed by a tried remedy. */
+/**
+ * One lost update in many spellings. Each must be suspected, confirmed, named, and removed by a tried remedy.
+ * @module-tag slow
+ */
 import { expect, it } from 'vitest'
 import type { HuntFinding } from '../../../src/hunt/finding.ts'
 import { application } from './project.ts'

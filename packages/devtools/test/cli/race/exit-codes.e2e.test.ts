@@ -1,5 +1,6 @@
 /**
  * For any race file, exit code 1 must mean "race found" and exit code 0 must mean "no race found".
+ * @module-tag slow
  */
 
 import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'

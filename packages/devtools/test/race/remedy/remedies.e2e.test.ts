@@ -1,4 +1,7 @@
-/** Tries remedies on typical races, and checks which are reported as working and which as not working. */
+/**
+ * Tries remedies on typical races, and checks which are reported as working and which as not working.
+ * @module-tag slow
+ */
 
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'

@@ -1,6 +1,7 @@
 /**
  * Tests the work that a task does between statements. The explorer controls timers and random numbers, and
  * waits for Node's other asynchronous work.
+ * @module-tag slow
  */
 import { execFile } from 'node:child_process'
 import {

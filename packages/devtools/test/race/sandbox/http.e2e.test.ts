@@ -1,6 +1,7 @@
 /**
  * Tests tasks that call handlers of Fastify, Hono, Express and plain `http`. A handler's statements must be
  * attributed to the calling task.
+ * @module-tag slow
  */
 import { createServer, request, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'

@@ -1,5 +1,6 @@
 /**
  * A replay must reproduce a schedule, including waits and deadlocks, or name the step at which it diverges.
+ * @module-tag slow
  */
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { type FreshPool, freshPool, inTransaction } from '#support/postgres'

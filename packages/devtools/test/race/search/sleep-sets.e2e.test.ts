@@ -1,4 +1,7 @@
-/** Skipping equivalent schedules must not change the set of outcomes. */
+/**
+ * Skipping equivalent schedules must not change the set of outcomes.
+ * @module-tag slow
+ */
 import type pg from 'pg'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { type FreshPool, freshPool, inTransaction } from '#support/postgres'

@@ -1,4 +1,4 @@
-/** The front door for several stores. See docs/design/0053-shards.md. */
+/** The front door for several stores. See docs/design/shards.md. */
 import * as v from 'valibot'
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments, isFunction, isName, isObject } from '../../core/validation/arguments.ts'

@@ -3,7 +3,7 @@
  * It covers exclusive locks (limit 1), semaphores (limit = permits) and shared locks (no limit).
  *
  * The rule considers earlier waiters as well as holders. Otherwise a steady stream of readers could overtake
- * a waiting writer forever. See docs/design/0003-locks.md.
+ * a waiting writer forever. See docs/design/locks.md.
  */
 import type { LockEntryInfo, LockInfo, LockMode } from './engine.ts'
 

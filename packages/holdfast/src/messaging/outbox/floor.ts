@@ -8,7 +8,7 @@
  * The floors are stored, so a failover or a restore takes them back together with the rows. They count as 0 on
  * another server, in a copied table, and if the sequence was set back. No clock or transaction id is compared.
  * Each change raises `version`, so that the index has the live row at its end.
- * See docs/design/0052-flat-cost.md.
+ * See docs/design/flat-cost.md.
  */
 import { type Ddl, quoteBody } from '../../store/migrations/ddl.ts'
 import { literal, type Sql, sql } from '../../store/sql/sql.ts'

@@ -17,7 +17,7 @@ export const LATEST_END = {
 }
 
 /**
- * The tables of the queue. See docs/design/0031-default-message-path.md.
+ * The tables of the queue. See docs/design/default-message-path.md.
  *
  * - `queue_message` is the log. Offsets are unique across all topics.
  * - `queue_group` has one row per consumer group and topic. The ids are random, because a counter would reuse

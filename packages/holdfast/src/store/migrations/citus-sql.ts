@@ -5,7 +5,7 @@
  * first and alone, and a crash separates the two. So a trigger on Holdfast's tables runs an empty DELETE on a shard
  * of this node, the *anchor*. Citus then uses two-phase commit if, and only if, another node is written.
  *
- * The trigger serves every client alike, and exists only if Citus does. See docs/design/0053-shards.md.
+ * The trigger serves every client alike, and exists only if Citus does. See docs/design/shards.md.
  */
 
 import { literal } from '../sql/sql.ts'

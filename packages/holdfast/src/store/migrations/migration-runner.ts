@@ -1,4 +1,4 @@
-/** Runs migrations while the application keeps working. See docs/design/0051-stored-data.md. */
+/** Runs migrations while the application keeps working. See docs/design/stored-data.md. */
 
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { backoffMs } from '../../core/time/backoff.ts'

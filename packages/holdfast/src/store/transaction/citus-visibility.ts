@@ -8,7 +8,7 @@
  * only after the transaction has ended. So a process that has read some work can also read these rows. It waits
  * until their nodes no longer list them as prepared. Only a check that began after the work was read proves this.
  *
- * Nothing links a row to its work, so all work of the store waits. See docs/design/0053-shards.md.
+ * Nothing links a row to its work, so all work of the store waits. See docs/design/shards.md.
  */
 
 import { asBackgroundWork } from '../../core/diagnostics/channels.ts'

@@ -22,7 +22,7 @@
  * - A new runner has called step A, and a stale runner then calls step B. An epoch per step would accept that
  *   call. So the epoch is stored per saga.
  *
- * @see docs/design/0007-participants-and-two-phase.md
+ * @see docs/design/participants-and-two-phase.md
  */
 
 import { failpoint } from '../../core/diagnostics/failpoint.ts'

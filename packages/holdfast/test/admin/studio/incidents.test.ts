@@ -1,4 +1,7 @@
-/** Incidents in Chromium. Each starts on the first page, reads the cause, and ends with the work done. */
+/**
+ * Incidents in Chromium. Each starts on the first page, reads the cause, and ends with the work done.
+ * @module-tag slow
+ */
 import { createServer } from 'node:http'
 import { createStudio } from 'holdfast/admin'
 import { createLocks } from 'holdfast/lock'

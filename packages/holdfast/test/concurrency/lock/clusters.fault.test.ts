@@ -6,6 +6,7 @@
  *
  * The test starts its own clusters, unless HOLDFAST_TEST_ETCD_CLUSTER or HOLDFAST_TEST_ZOOKEEPER_CLUSTER is
  * set. Faults that cannot be injected into an external cluster are reported as skipped.
+ * @module-tag slow
  */
 import { randomUUID } from 'node:crypto'
 import { describe, expect, it } from 'vitest'

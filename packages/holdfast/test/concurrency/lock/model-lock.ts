@@ -8,7 +8,7 @@ export interface ModelEntry {
   leftMs: number
 }
 
-/** An in-memory reference model of the queue that docs/design/0003-locks.md describes. */
+/** An in-memory reference model of the queue that docs/design/locks.md describes. */
 export class ModelLock {
   token = 0n
   #entries: ModelEntry[] = []

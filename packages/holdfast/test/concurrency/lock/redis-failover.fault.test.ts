@@ -2,6 +2,7 @@
  * If Redis fails over before the latest acquisition has reached the replica, a lock can have two holders. The
  * second holder has the higher token. After the second holder has written, the fence refuses the first
  * holder.
+ * @module-tag slow
  */
 
 import { redisLocks } from 'holdfast/redis'

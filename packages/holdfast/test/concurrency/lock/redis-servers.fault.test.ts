@@ -1,4 +1,7 @@
-/** Redis servers that evict keys, are demoted, freeze or are cut off. */
+/**
+ * Redis servers that evict keys, are demoted, freeze or are cut off.
+ * @module-tag slow
+ */
 
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'

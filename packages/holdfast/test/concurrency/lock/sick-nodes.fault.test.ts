@@ -1,6 +1,7 @@
 /**
  * One node of three is sick but not dead. Healthy holders keep their locks, every kind of request is answered,
  * and a new process can connect. Several clients are used, so that some of them are connected to that node.
+ * @module-tag slow
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Etcd3 } from 'etcd3'

@@ -1,4 +1,7 @@
-/** Each callback holds a connection of the library, and needs a second one for a read outside its `tx`. */
+/**
+ * Each callback holds a connection of the library, and needs a second one for a read outside its `tx`.
+ * @module-tag slow
+ */
 import { idempotent, sagaStep } from 'holdfast/http'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { z } from 'zod'

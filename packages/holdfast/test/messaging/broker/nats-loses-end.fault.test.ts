@@ -1,4 +1,7 @@
-/** A stream loses its latest messages, as after a power failure, while its consumers keep their positions. */
+/**
+ * A stream loses its latest messages, as after a power failure, while its consumers keep their positions.
+ * @module-tag slow
+ */
 import { cpSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { jetstream } from '@nats-io/jetstream'

@@ -1,3 +1,4 @@
+/** @module-tag slow */
 import { describeWith, natsServer, ownNats } from '#support/servers'
 import { describeBrokerContract } from '../../../../../test/contracts/broker.ts'
 import { setUpOn } from './set-up.ts'

@@ -1,3 +1,4 @@
+/** @module-tag slow */
 import { vi } from 'vitest'
 import { describeWith, ownRabbitmq, rabbitmqServer } from '#support/servers'
 import { describeBrokerContract } from '../../../../../test/contracts/broker.ts'

@@ -1,4 +1,7 @@
-/** NATS and RabbitMQ are restored from a backup while their clients keep running. */
+/**
+ * NATS and RabbitMQ are restored from a backup while their clients keep running.
+ * @module-tag slow
+ */
 
 import { cpSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'

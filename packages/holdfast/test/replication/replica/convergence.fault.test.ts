@@ -1,3 +1,4 @@
+/** @module-tag slow */
 import { describe, expect, it } from 'vitest'
 import { SEED } from '#support/random/cases'
 import type { StoreKind } from '#support/stores'

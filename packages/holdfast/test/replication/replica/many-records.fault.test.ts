@@ -1,3 +1,4 @@
+/** @module-tag slow */
 import { expect, it } from 'vitest'
 import { startFixture } from '#support/process'
 import { until } from '#support/wait'

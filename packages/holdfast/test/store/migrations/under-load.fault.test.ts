@@ -1,4 +1,7 @@
-/** A second schema version, which exists only here, is applied while the first version works. */
+/**
+ * A second schema version, which exists only here, is applied while the first version works.
+ * @module-tag slow
+ */
 import { holdfast } from 'holdfast/pg'
 import pg from 'pg'
 import * as v from 'valibot'

@@ -1,6 +1,7 @@
 /**
  * Two-phase commit across failovers of a Patroni cluster. Three shops use the cluster at the same time: for a
  * participant, for a log that also holds the orders, and for a log alone.
+ * @module-tag slow
  */
 import { chmodSync } from 'node:fs'
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest'

@@ -1,4 +1,7 @@
-/** Combines two faults: the coordinator is killed or paused, and a participant or the log is unreachable. */
+/**
+ * Combines two faults: the coordinator is killed or paused, and a participant or the log is unreachable.
+ * @module-tag slow
+ */
 
 import { afterEach, describe, expect, it } from 'vitest'
 import { startFixture } from '#support/process'

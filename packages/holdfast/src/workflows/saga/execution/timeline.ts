@@ -1,5 +1,5 @@
 /**
- * The order of events of one saga. See docs/design/0033-order-of-events.md.
+ * The order of events of one saga. See docs/design/saga-order-of-events.md.
  *
  * Calls are numbered as the code makes them, and concurrent code makes them in the order in which earlier
  * calls return. A replay must therefore return outcomes in their original order. Otherwise a call could get

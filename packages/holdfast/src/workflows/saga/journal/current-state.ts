@@ -1,4 +1,4 @@
-/** Derives the changes of state that need no write. See docs/design/0060-the-row-of-a-saga.md. */
+/** Derives the changes of state that need no write. See docs/design/saga-row.md. */
 import { isLeased } from '../../../primitives/lease/heartbeat.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'

@@ -12,7 +12,7 @@
  * - Made after the cut: the row is dropped. If the call has or may have an effect, it is a *repeat*, which only
  *   an operator can accept.
  *
- * @see docs/design/0049-retries-and-callbacks.md
+ * @see docs/design/saga-retries-and-callbacks.md
  */
 import { parseError } from '../../../core/error-record.ts'
 import { keepDraws, mayUseIds, seesKeptIds } from './drawn-values.ts'

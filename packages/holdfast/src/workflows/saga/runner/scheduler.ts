@@ -1,5 +1,5 @@
 /**
- * Decides which due sagas run next. Uses no clock and no I/O. See docs/design/0034-scheduling-sagas.md.
+ * Decides which due sagas run next. Uses no clock and no I/O. See docs/design/saga-scheduling.md.
  *
  * A saga occupies a slot of its concurrency limits only while a runner has it in memory. It counts towards a
  * rate only when it begins. Cancelled sagas bypass all limits, so that they can end without delay.

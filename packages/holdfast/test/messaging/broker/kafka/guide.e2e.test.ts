@@ -1,3 +1,4 @@
+/** @module-tag slow */
 import { it } from 'vitest'
 import { followGuide } from '../../../../../../test/docs/follow-guide.ts'
 import { describeKafka, hostOf } from './cluster.ts'

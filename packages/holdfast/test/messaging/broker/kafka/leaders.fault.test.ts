@@ -1,3 +1,4 @@
+/** @module-tag slow */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { metadataV12 } from '@platformatic/kafka'
 import { expect, it } from 'vitest'

@@ -1,5 +1,5 @@
 /**
- * Models how one saga moves between two processes (docs/design/0034-scheduling-sagas.md). saga.ts assumes that only
+ * Models how one saga moves between two processes (docs/design/saga-scheduling.md). saga.ts assumes that only
  * the run with the latest claim can write. This model checks that assumption.
  *
  * A write is not atomic: the store first checks it, and commits it later.

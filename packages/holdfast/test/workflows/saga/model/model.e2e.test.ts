@@ -1,4 +1,7 @@
-/** Checks the protocols of sagas and of two-phase commit in every state that small examples can reach. */
+/**
+ * Checks the protocols of sagas and of two-phase commit in every state that small examples can reach.
+ * @module-tag slow
+ */
 import { describe, expect, it } from 'vitest'
 import { explore } from './explore.ts'
 import { concurrentModel, raceModel } from './order.ts'
