@@ -95,7 +95,8 @@ function draw(title, bars, better = bars[0].unit in COSTS ? 'lower' : 'higher') 
   })
   const height = TOP + bars.length * ROW + 6
   const unit = COSTS[bars[0].unit] ?? 'per second'
-  return `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${height}" width="${WIDTH}" height="${height}" font-family="Helvetica, Arial, sans-serif" font-size="13" fill="#1f2328">
+  return `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${height}" width="${WIDTH}" height="${height}"
+  font-family="Helvetica, Arial, sans-serif" font-size="13" fill="#1f2328">
 <title>${title}</title>
 <rect x=".5" y=".5" width="${WIDTH - 1}" height="${height - 1}" rx="8" fill="#fff" stroke="#d1d9e0"/>
 <text x="${MARGIN}" y="25" font-size="14" font-weight="bold">${title}</text>

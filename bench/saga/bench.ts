@@ -130,7 +130,8 @@ async function recover(serverUrl: string, system: Job['system']): Promise<number
     if (system === 'holdfast') {
       for (;;) {
         const { rows } = await pool.query(
-          'select count(*)::int as n from holdfast.holdfast_lease as l left join holdfast.holdfast_heartbeat as h on h.id = heartbeat and l.until_ms > 0 where greatest(l.until_ms, h.until_ms) > extract(epoch from clock_timestamp()) * 1000',
+          'select count(*)::int as n from holdfast.holdfast_lease as l left join holdfast.holdfast_heartbeat as h on h.id = heartbeat ' +
+            'and l.until_ms > 0 where greatest(l.until_ms, h.until_ms) > extract(epoch from clock_timestamp()) * 1000',
         )
         if (rows[0].n === 0) break
         await new Promise((resolve) => setTimeout(resolve, 20))

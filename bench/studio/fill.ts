@@ -12,7 +12,8 @@ const PAYLOAD = `'{"order":"order-' || i || '","card":"4242","note":"' || repeat
  */
 export async function fill(pool: pg.Pool, rows: number): Promise<void> {
   await Promise.all([
-    pool.query(`insert into holdfast.holdfast_dead_letter (id, source, partition_no, attempts, failed_at_ms, message_id, topic, message_key, payload, reason, cause)
+    pool.query(`insert into holdfast.holdfast_dead_letter (id, source, partition_no, attempts,
+      failed_at_ms, message_id, topic, message_key, payload, reason, cause)
       select lpad(i::text, 36, '0'), 'inbox/group-' || i % 3, i % 8, 20, ${START_MS} + i, 'm' || i,
         case when i <= 5 then 'rare' else 'topic-' || i % 4 end, 'order-' || i, ${PAYLOAD}, 'declined',
         case when i between 6 and 20 then 'rare' when i between 21 and ${rows / 10} then 'old' else 'common' end

@@ -24,7 +24,10 @@ export function printRuns(runs: readonly Run[], ways: readonly Way[]): string {
       .trimEnd(),
   )
   const processes = first.processes === 1 ? '1 process' : `${first.processes} processes`
-  return `${first.store}, ${processes}, ${first.clients} clients, ${first.deposits} deposits of 1 into one account\n\n${lines.map((l) => `  ${l}\n`).join('')}\n`
+  return (
+    `${first.store}, ${processes}, ${first.clients} clients, ${first.deposits} deposits of 1 into one ` +
+    `account\n\n${lines.map((l) => `  ${l}\n`).join('')}\n`
+  )
 }
 
 function remark({ keeps, lost }: Run): string {

@@ -73,7 +73,8 @@ class Demo<Mechanism extends string> {
     const print = (text: string): void => (json ? undefined : this.#io.out(text))
     print(
       wrap(
-        `Placing ${orders} ${orders === 1 ? 'order' : 'orders'} with four services, each with its own process and ${this.#database()} database (faults: ${faults}, seed: ${seed}).`,
+        `Placing ${orders} ${orders === 1 ? 'order' : 'orders'} with four services, ` +
+          `each with its own process and ${this.#database()} database (faults: ${faults}, seed: ${seed}).`,
       ),
     )
     if (only === undefined)

@@ -174,7 +174,8 @@ function draw([title, participants, steps, result], color, fill) {
       `<path d="M${LANES[index]} 62V${bottom}" stroke="#d1d9e0"/>`,
       `<text x="${LANES[index]}" y="55" font-weight="bold">${name}</text>`,
     ])
-  return `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${bottom + 46}" width="${WIDTH}" height="${bottom + 46}" font-family="Helvetica, Arial, sans-serif" font-size="12" text-anchor="middle" fill="${INK}">
+  return `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${bottom + 46}" width="${WIDTH}" height="${bottom + 46}"
+  font-family="Helvetica, Arial, sans-serif" font-size="12" text-anchor="middle" fill="${INK}">
 <title>${title}. ${result}</title>
 <rect x=".5" y=".5" width="${WIDTH - 1}" height="${bottom + 45}" rx="8" fill="#fff" stroke="#d1d9e0"/>
 <text x="${WIDTH / 2}" y="26" font-size="14" font-weight="bold" fill="${color}">${title}</text>

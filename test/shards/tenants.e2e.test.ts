@@ -230,7 +230,8 @@ describeWith(await natsServer(), 'stores that share a broker', (url) => {
     expect(await ask.run('b1')).toBe('b')
     await until(async () => handled.length >= 11 && (await worker.drain()))
     expect(handled.sort().join()).toBe(
-      'credit a-of-a in a,credit a-of-b in a,credit a1 in a,credit b1 in b,credit b2 in b,debit a-of-a in a,debit a-of-b in b,debit a1 in a,debit b1 in a,debit b2 in b,debit x1 in a',
+      'credit a-of-a in a,credit a-of-b in a,credit a1 in a,credit b1 in b,credit b2 in b,debit a-of-a in a,debit a-of-b in b,debit a1 ' +
+        'in a,debit b1 in a,debit b2 in b,debit x1 in a',
     )
     expect((await createAdmin(hf).deadLetters())?.items).toMatchObject([{ key: 'x1' }])
   })

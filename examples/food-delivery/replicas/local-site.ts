@@ -30,7 +30,8 @@ export interface SiteParts {
 }
 
 export const ENTRY_TABLE =
-  'create table if not exists demo_entry (id text primary key, collection text not null, key text not null, kind text not null, wrote text not null, saw text not null)'
+  'create table if not exists demo_entry (id text primary key, collection text not null, key text not null, kind text not null, ' +
+  'wrote text not null, saw text not null)'
 
 /** Logs an operation for the audit. `tx` must be the transaction that performs the operation. */
 export async function logOperation(

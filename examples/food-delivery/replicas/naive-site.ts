@@ -18,7 +18,8 @@ type NaiveRow = {
 export async function startNaiveSite({ site, hf, broker }: SiteParts): Promise<LocalSite> {
   const execute = (statement: Sql | string) => hf.transaction((tx) => tx.execute(statement))
   await execute(
-    'create table if not exists naive_row (collection text not null, key text primary key, version text not null, total integer not null, updated_at_ms integer not null)',
+    'create table if not exists naive_row (collection text not null, key text primary key, version text not null, ' +
+      'total integer not null, updated_at_ms integer not null)',
   )
   const subscriptions = await Promise.all(
     Array.from({ length: await broker.partitionsOf({ topic: TOPIC, group: site }) }, (_, partition) =>

@@ -128,7 +128,8 @@ function chart(run: RunResult, { longestMs, finishedMax }: Scale): string {
       const endX = x(up?.atMs ?? run.durationMs)
       const title = `${service} killed at ${seconds(kill.atMs)}, back at ${up ? seconds(up.atMs) : 'the end'}`
       parts.push(
-        `<rect class="down" x="${f(x(kill.atMs))}" y="${y - 7}" width="${f(Math.max(3, endX - x(kill.atMs)))}" height="14" rx="2"><title>${title}</title></rect>`,
+        `<rect class="down" x="${f(x(kill.atMs))}" y="${y - 7}" width="${f(Math.max(3, endX - x(kill.atMs)))}" height="14" rx="2">` +
+          `<title>${title}</title></rect>`,
       )
     }
   })
@@ -143,7 +144,10 @@ function chart(run: RunResult, { longestMs, finishedMax }: Scale): string {
   })
   const bottom = lanesTop + (SERVICES.length + LANES.length) * LANE
   parts.push(axis(longestMs, x, bottom))
-  return `<div class="scroll"><svg viewBox="0 0 ${WIDTH} ${bottom + 22}" role="img" aria-label="Faults and finished orders of the ${html(run.name)} run over time">${parts.join('')}</svg></div>`
+  return (
+    `<div class="scroll"><svg viewBox="0 0 ${WIDTH} ${bottom + 22}" role="img" aria-label="Faults and finished orders of the ` +
+    `${html(run.name)} run over time">${parts.join('')}</svg></div>`
+  )
 }
 
 function endedPerBucket(run: RunResult, longestMs: number): number[] {
@@ -163,10 +167,16 @@ function throughput(run: RunResult, { longestMs, finishedMax }: Scale, x: (atMs:
       if (count === 0) return ''
       const height = (count / finishedMax) * (AREA - 14)
       const from = x(i * BUCKET_MS)
-      return `<rect class="ended" x="${f(from)}" y="${f(AREA - height)}" width="${f(Math.max(1, x((i + 1) * BUCKET_MS) - from - 1))}" height="${f(height)}"><title>${count} orders finished at ${seconds(i * BUCKET_MS)}</title></rect>`
+      return (
+        `<rect class="ended" x="${f(from)}" y="${f(AREA - height)}" width="${f(Math.max(1, x((i + 1) * BUCKET_MS) - from - 1))}" ` +
+        `height="${f(height)}"><title>${count} orders finished at ${seconds(i * BUCKET_MS)}</title></rect>`
+      )
     })
     .join('')
-  return `<text class="label" x="${LEFT - 10}" y="${AREA - 4}">orders finished</text><text class="label dim" x="${LEFT - 10}" y="20">${Math.round(perSecond)}/s</text>${bars}<path class="base" d="M${LEFT} ${AREA}H${WIDTH - 10}"/>`
+  return (
+    `<text class="label" x="${LEFT - 10}" y="${AREA - 4}">orders finished</text><text class="label dim" x="${LEFT - 10}" ` +
+    `y="20">${Math.round(perSecond)}/s</text>${bars}<path class="base" d="M${LEFT} ${AREA}H${WIDTH - 10}"/>`
+  )
 }
 
 function laneLine(name: string, y: number, endX: number): string {
@@ -183,7 +193,10 @@ function axis(longestMs: number, x: (atMs: number) => number, y: number): string
 }
 
 function legend(): string {
-  return '<span><i class="down"></i>service down after a kill</span><span><i class="mark"></i>injected fault</span><span><i class="ended"></i>orders finished per 250 ms</span>'
+  return (
+    '<span><i class="down"></i>service down after a kill</span><span><i class="mark"></i>injected fault</span><span><i ' +
+    'class="ended"></i>orders finished per 250 ms</span>'
+  )
 }
 
 function details(run: RunResult): string {
@@ -220,9 +233,11 @@ function html(text: string): string {
 }
 
 const STYLE = `
-:root{color-scheme:light dark;--ink:#1c2330;--dim:#667085;--paper:#fff;--panel:#f5f7fa;--line:#d9dee7;--good:#0a7d4b;--bad:#c02b30;--ended:#3d7be0;--mark:#8a5bd6}
+:root{color-scheme:light dark;--ink:#1c2330;--dim:#667085;--paper:#fff;--panel:#f5f7fa;--line:#d9dee7;
+  --good:#0a7d4b;--bad:#c02b30;--ended:#3d7be0;--mark:#8a5bd6}
 @media (max-width:600px){th[scope=row]{white-space:normal}th,td{padding:5px 6px}}
-@media (prefers-color-scheme:dark){:root{--ink:#e7ebf2;--dim:#98a2b3;--paper:#11151c;--panel:#1a202b;--line:#2d3644;--good:#4cc38a;--bad:#ff7a7d;--ended:#6ea3ff;--mark:#b795f5}}
+@media (prefers-color-scheme:dark){:root{--ink:#e7ebf2;--dim:#98a2b3;--paper:#11151c;--panel:#1a202b;--line:#2d3644;
+  --good:#4cc38a;--bad:#ff7a7d;--ended:#6ea3ff;--mark:#b795f5}}
 *{box-sizing:border-box}
 body{margin:0;background:var(--paper);color:var(--ink);font:16px/1.5 system-ui,-apple-system,"Segoe UI",Roboto,sans-serif}
 main{max-width:1080px;margin:0 auto;padding:32px 20px 48px}

@@ -109,6 +109,7 @@ export function verdict(runs: readonly RunResult[], ok: boolean, { good, bad }: 
   ].filter((s) => typeof s === 'string')
   const cancelsMore = naive !== undefined && holdfast !== undefined && holdfast.cancelled > naive.cancelled
   const why =
-    'Holdfast cancels more orders because it refuses those without stock or money. The naive run sells portions that do not exist, overdraws accounts, and leaves other orders half done.'
+    'Holdfast cancels more orders because it refuses those without stock or money. The naive run sells portions that do not exist, ' +
+    'overdraws accounts, and leaves other orders half done.'
   return `${cancelsMore ? `\n${wrap(why, 2)}` : ''}\n${(ok ? good : bad)(wrap(sentences.join(' '), 2))}`
 }

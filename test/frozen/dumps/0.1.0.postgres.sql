@@ -896,238 +896,238 @@ INSERT INTO holdfast.holdfast_consumer VALUES
 	('tickets', 'kitchen', 'kitchen', 0, NULL, NULL),
 	('replies', 'sagas', 'sagas', 0, NULL, NULL);
 INSERT INTO holdfast.holdfast_dead_letter VALUES
-	('b7a46f99-385f-44f9-9e26-5a91a2f280e0', 'inbox/billing', 7, 1, 0, NULL, 0, 1798581924774, 1798581924191, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+	('c4d403fa-1947-45fd-8fe9-ede1bd6f0f59', 'inbox/billing', 7, 1, 0, NULL, 0, 1798583097689, 1798583097360, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 INSERT INTO holdfast.holdfast_fence VALUES
-	('import', 1798581925550000, 'host:15001:8:f240fc13-41d5/1');
+	('import', 1798583097897000, 'host:2412:8:4ca5365a-2c88/1');
 INSERT INTO holdfast.holdfast_heartbeat VALUES
-	('d526b194-9901-474b-8f77-9a6c7f7df01b', 1, 1798581933429, 10000),
-	('75f93da3-9c4e-46bc-ae2b-2765c5b62d98', 2, 1798581934443, 10000),
-	('103ef4bf-3dee-4f4b-baa8-16de4db8382d', 4, 1798581935662, 10000);
+	('f82877c5-2faa-47e9-a03f-4d332bc1287b', 1, 1798583107082, 10000),
+	('b5e2092f-dbc4-4620-abc2-ad2dcf2cfeee', 3, 1798583107463, 10000),
+	('1f110beb-8cdd-4d7e-a8d5-5cbf3ddf0fab', 2, 1798583107923, 10000);
 INSERT INTO holdfast.holdfast_history VALUES
-	(1798581900000, '', 4, 5, 885),
-	(1798581900000, 'inbox/billing/orders', 1, 2, 885),
-	(1798581900000, 'inbox/kitchen/tickets', 2, 0, 0),
-	(1798581900000, 'inbox/mail/orders', 0, 0, 885),
-	(1798581900000, 'saga/checkout', 1, 3, 0);
+	(1798583040000, '', 4, 5, 350),
+	(1798583040000, 'inbox/billing/orders', 1, 2, 350),
+	(1798583040000, 'inbox/kitchen/tickets', 2, 0, 0),
+	(1798583040000, 'inbox/mail/orders', 0, 0, 350),
+	(1798583040000, 'saga/checkout', 1, 3, 0);
 INSERT INTO holdfast.holdfast_id_counter VALUES
 	('ids', 1, 4096);
 INSERT INTO holdfast.holdfast_idempotency_record VALUES
-	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798581924173, 315360000000),
-	('inbox/billing', 'handled', 'orders', 1, NULL, 1798581924676, 315360000000),
-	('inbox/billing', 'dead', 'orders', 1, NULL, 1798581924768, 315360000000),
-	('inbox/kitchen', 'asking~19f5up9mxp/cook:do', 'tickets', 1, NULL, 1798581924905, 604800000),
-	('inbox/kitchen', 'cancelled~1c24phm3x1/cook:do', 'tickets', 1, NULL, 1798581924905, 604800000),
-	('participant/messages', 'asking~19f5up9mxp', '', 0, NULL, 1798581924917, 315360000000),
-	('participant/messages', 'asking~19f5up9mxp', 'cook/do', 0, NULL, 1798581924917, 315360000000),
-	('participant/messages', 'cancelled~1c24phm3x1', '', 0, NULL, 1798581924923, 315360000000),
-	('participant/messages', 'cancelled~1c24phm3x1', 'cook/do', 0, NULL, 1798581924923, 315360000000);
+	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798583097348, 315360000000),
+	('inbox/billing', 'handled', 'orders', 1, NULL, 1798583097680, 315360000000),
+	('inbox/billing', 'dead', 'orders', 1, NULL, 1798583097687, 315360000000),
+	('inbox/kitchen', 'cancelled~28cweeqdjl/cook:do', 'tickets', 1, NULL, 1798583097698, 604800000),
+	('participant/messages', 'cancelled~28cweeqdjl', '', 0, NULL, 1798583097701, 315360000000),
+	('participant/messages', 'cancelled~28cweeqdjl', 'cook/do', 0, NULL, 1798583097701, 315360000000),
+	('inbox/kitchen', 'asking~1sia3zf3vk/cook:do', 'tickets', 1, NULL, 1798583097708, 604800000),
+	('participant/messages', 'asking~1sia3zf3vk', '', 0, NULL, 1798583097710, 315360000000),
+	('participant/messages', 'asking~1sia3zf3vk', 'cook/do', 0, NULL, 1798583097710, 315360000000);
 INSERT INTO holdfast.holdfast_inbox_parked VALUES
-	('inbox/billing', 'orders', 1, 'key parked', 1798581924499001, 2, 1798581924422, 1798661301281, '1798581924196', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
-	('inbox/billing', 'orders', 1, 'key parked', 1798581924499002, 1, 1798581924422, 1798581924760, '1798581924198', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
+	('inbox/billing', 'orders', 1, 'key parked', 1798583097545001, 2, 1798583097445, 1798633047830, '1798583097361', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
+	('inbox/billing', 'orders', 1, 'key parked', 1798583097545002, 1, 1798583097445, 1798583097698, '1798583097362', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
 INSERT INTO holdfast.holdfast_inbox_session VALUES
-	('inbox/sagas/replies', 1, 'host:15001:13:f240fc13-41d5'),
-	('inbox/sagas/replies', 0, 'host:15001:13:f240fc13-41d5'),
-	('inbox/sagas/replies', 2, 'host:15001:13:f240fc13-41d5'),
-	('inbox/sagas/replies', 4, 'host:15001:13:f240fc13-41d5'),
-	('inbox/sagas/replies', 5, 'host:15001:13:f240fc13-41d5'),
-	('inbox/sagas/replies', 3, 'host:15001:13:f240fc13-41d5'),
-	('inbox/sagas/replies', 7, 'host:15001:13:f240fc13-41d5'),
-	('inbox/billing/orders', 3, 'host:15001:11:f240fc13-41d5'),
-	('inbox/sagas/replies', 6, 'host:15001:13:f240fc13-41d5'),
-	('inbox/billing/orders', 4, 'host:15001:11:f240fc13-41d5'),
-	('inbox/billing/orders', 0, 'host:15001:11:f240fc13-41d5'),
-	('inbox/billing/orders', 2, 'host:15001:11:f240fc13-41d5'),
-	('inbox/billing/orders', 5, 'host:15001:11:f240fc13-41d5'),
-	('inbox/billing/orders', 7, 'host:15001:11:f240fc13-41d5'),
-	('inbox/billing/orders', 1, 'host:15001:11:f240fc13-41d5'),
-	('inbox/billing/orders', 6, 'host:15001:11:f240fc13-41d5'),
-	('inbox/kitchen/tickets', 0, 'host:15001:12:f240fc13-41d5'),
-	('inbox/kitchen/tickets', 2, 'host:15001:12:f240fc13-41d5'),
-	('inbox/kitchen/tickets', 4, 'host:15001:12:f240fc13-41d5'),
-	('inbox/kitchen/tickets', 1, 'host:15001:12:f240fc13-41d5'),
-	('inbox/kitchen/tickets', 3, 'host:15001:12:f240fc13-41d5'),
-	('inbox/kitchen/tickets', 5, 'host:15001:12:f240fc13-41d5'),
-	('inbox/kitchen/tickets', 7, 'host:15001:12:f240fc13-41d5'),
-	('inbox/kitchen/tickets', 6, 'host:15001:12:f240fc13-41d5');
+	('inbox/billing/orders', 3, 'host:2412:11:4ca5365a-2c88'),
+	('inbox/billing/orders', 0, 'host:2412:11:4ca5365a-2c88'),
+	('inbox/billing/orders', 4, 'host:2412:11:4ca5365a-2c88'),
+	('inbox/billing/orders', 6, 'host:2412:11:4ca5365a-2c88'),
+	('inbox/billing/orders', 2, 'host:2412:11:4ca5365a-2c88'),
+	('inbox/billing/orders', 7, 'host:2412:11:4ca5365a-2c88'),
+	('inbox/sagas/replies', 0, 'host:2412:13:4ca5365a-2c88'),
+	('inbox/billing/orders', 5, 'host:2412:11:4ca5365a-2c88'),
+	('inbox/sagas/replies', 1, 'host:2412:13:4ca5365a-2c88'),
+	('inbox/sagas/replies', 2, 'host:2412:13:4ca5365a-2c88'),
+	('inbox/billing/orders', 1, 'host:2412:11:4ca5365a-2c88'),
+	('inbox/sagas/replies', 5, 'host:2412:13:4ca5365a-2c88'),
+	('inbox/sagas/replies', 4, 'host:2412:13:4ca5365a-2c88'),
+	('inbox/sagas/replies', 3, 'host:2412:13:4ca5365a-2c88'),
+	('inbox/sagas/replies', 6, 'host:2412:13:4ca5365a-2c88'),
+	('inbox/sagas/replies', 7, 'host:2412:13:4ca5365a-2c88'),
+	('inbox/kitchen/tickets', 0, 'host:2412:12:4ca5365a-2c88'),
+	('inbox/kitchen/tickets', 2, 'host:2412:12:4ca5365a-2c88'),
+	('inbox/kitchen/tickets', 1, 'host:2412:12:4ca5365a-2c88'),
+	('inbox/kitchen/tickets', 4, 'host:2412:12:4ca5365a-2c88'),
+	('inbox/kitchen/tickets', 3, 'host:2412:12:4ca5365a-2c88'),
+	('inbox/kitchen/tickets', 5, 'host:2412:12:4ca5365a-2c88'),
+	('inbox/kitchen/tickets', 7, 'host:2412:12:4ca5365a-2c88'),
+	('inbox/kitchen/tickets', 6, 'host:2412:12:4ca5365a-2c88');
 INSERT INTO holdfast.holdfast_lease VALUES
-	('drained', 'inbox/mail/orders', 'drain', 1, 1798581924092, 600000, NULL),
-	('drained', 'outbox/default', 'drain', 1, 1798581924092, 600000, NULL),
-	('inbox/mail/orders', '7', 'host:15001:2:f240fc13-41d5', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '0', 'host:15001:2:f240fc13-41d5', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '1', 'host:15001:2:f240fc13-41d5', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '2', 'host:15001:2:f240fc13-41d5', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '4', 'host:15001:2:f240fc13-41d5', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '5', 'host:15001:2:f240fc13-41d5', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '6', 'host:15001:2:f240fc13-41d5', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '3', 'host:15001:2:f240fc13-41d5', 1, 0, 10000, NULL),
-	('inbox/billing/orders/members', 'host:15001:11:f240fc13-41d5', 'host:15001:11:f240fc13-41d5', 1, 1798581935652, 10000, NULL),
-	('saga-runners/members', 'host:15001:9:f240fc13-41d5', 'host:15001:9:f240fc13-41d5', 1, 1798581935662, 10000, '103ef4bf-3dee-4f4b-baa8-16de4db8382d'),
-	('inbox/kitchen/tickets/members', 'host:15001:12:f240fc13-41d5', 'host:15001:12:f240fc13-41d5', 1, 1798581935662, 10000, NULL),
-	('inbox/billing/orders', '0', 'host:15001:11:f240fc13-41d5', 2, 1798581935684, 10000, NULL),
-	('inbox/billing/orders', '1', 'host:15001:11:f240fc13-41d5', 2, 1798581935684, 10000, NULL),
-	('inbox/billing/orders', '2', 'host:15001:11:f240fc13-41d5', 2, 1798581935684, 10000, NULL),
-	('inbox/billing/orders', '3', 'host:15001:11:f240fc13-41d5', 2, 1798581935684, 10000, NULL),
-	('inbox/billing/orders', '4', 'host:15001:11:f240fc13-41d5', 2, 1798581935684, 10000, NULL),
-	('inbox/billing/orders', '5', 'host:15001:11:f240fc13-41d5', 2, 1798581935684, 10000, NULL),
-	('inbox/billing/orders', '6', 'host:15001:11:f240fc13-41d5', 2, 1798581935684, 10000, NULL),
-	('inbox/billing/orders', '7', 'host:15001:11:f240fc13-41d5', 2, 1798581935684, 10000, NULL),
-	('inbox/sagas/replies', '0', 'host:15001:13:f240fc13-41d5', 2, 1798581935685, 10000, NULL),
-	('inbox/sagas/replies', '1', 'host:15001:13:f240fc13-41d5', 2, 1798581935685, 10000, NULL),
-	('inbox/sagas/replies', '2', 'host:15001:13:f240fc13-41d5', 2, 1798581935685, 10000, NULL),
-	('drained', 'inbox/billing/orders', 'drain', 1, 1798581925314, 600000, NULL),
-	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798581925315, 600000, NULL),
-	('drained', 'inbox/sagas/replies', 'drain', 1, 1798581925315, 600000, NULL),
-	('drained', 'saga/checkout', 'drain', 1, 1798581925315, 600000, NULL),
-	('drained', 'saga/child', 'drain', 1, 1798581925315, 600000, NULL),
-	('drained', 'saga/index', 'drain', 1, 1798581925315, 600000, NULL),
-	('drained', 'saga/report', 'drain', 1, 1798581925315, 600000, NULL),
-	('drained', 'schedule/report', 'drain', 1, 1798581925315, 600000, NULL),
-	('inbox/sagas/replies', '3', 'host:15001:13:f240fc13-41d5', 2, 1798581935685, 10000, NULL),
-	('inbox/sagas/replies', '4', 'host:15001:13:f240fc13-41d5', 2, 1798581935685, 10000, NULL),
-	('inbox/sagas/replies', '5', 'host:15001:13:f240fc13-41d5', 2, 1798581935685, 10000, NULL),
-	('inbox/sagas/replies', '6', 'host:15001:13:f240fc13-41d5', 2, 1798581935685, 10000, NULL),
-	('inbox/sagas/replies', '7', 'host:15001:13:f240fc13-41d5', 2, 1798581935685, 10000, NULL),
-	('outbox/default/members', 'host:15001:10:f240fc13-41d5', 'host:15001:10:f240fc13-41d5', 1, 1798581935631, 10000, NULL),
-	('outbox/default', 'mover', 'host:15001:10:f240fc13-41d5', 1, 1798581935652, 10000, NULL),
-	('inbox/sagas/replies/members', 'host:15001:13:f240fc13-41d5', 'host:15001:13:f240fc13-41d5', 1, 1798581935678, 10000, NULL),
-	('inbox/kitchen/tickets', '0', 'host:15001:12:f240fc13-41d5', 2, 1798581935690, 10000, NULL),
-	('inbox/kitchen/tickets', '1', 'host:15001:12:f240fc13-41d5', 2, 1798581935690, 10000, NULL),
-	('inbox/kitchen/tickets', '2', 'host:15001:12:f240fc13-41d5', 2, 1798581935690, 10000, NULL),
-	('inbox/kitchen/tickets', '3', 'host:15001:12:f240fc13-41d5', 2, 1798581935690, 10000, NULL),
-	('inbox/kitchen/tickets', '4', 'host:15001:12:f240fc13-41d5', 2, 1798581935690, 10000, NULL),
-	('inbox/kitchen/tickets', '5', 'host:15001:12:f240fc13-41d5', 2, 1798581935690, 10000, NULL),
-	('inbox/kitchen/tickets', '6', 'host:15001:12:f240fc13-41d5', 2, 1798581935690, 10000, NULL),
-	('inbox/kitchen/tickets', '7', 'host:15001:12:f240fc13-41d5', 2, 1798581935690, 10000, NULL);
+	('drained', 'inbox/mail/orders', 'drain', 1, 1798583097323, 600000, NULL),
+	('drained', 'outbox/default', 'drain', 1, 1798583097323, 600000, NULL),
+	('inbox/mail/orders', '2', 'host:2412:2:4ca5365a-2c88', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '0', 'host:2412:2:4ca5365a-2c88', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '5', 'host:2412:2:4ca5365a-2c88', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '6', 'host:2412:2:4ca5365a-2c88', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '3', 'host:2412:2:4ca5365a-2c88', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '1', 'host:2412:2:4ca5365a-2c88', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '4', 'host:2412:2:4ca5365a-2c88', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '7', 'host:2412:2:4ca5365a-2c88', 1, 0, 10000, NULL),
+	('inbox/kitchen/tickets', '0', 'host:2412:12:4ca5365a-2c88', 2, 1798583107946, 10000, NULL),
+	('inbox/sagas/replies/members', 'host:2412:13:4ca5365a-2c88', 'host:2412:13:4ca5365a-2c88', 1, 1798583107926, 10000, NULL),
+	('inbox/billing/orders/members', 'host:2412:11:4ca5365a-2c88', 'host:2412:11:4ca5365a-2c88', 1, 1798583107940, 10000, NULL),
+	('inbox/billing/orders', '0', 'host:2412:11:4ca5365a-2c88', 2, 1798583107943, 10000, NULL),
+	('inbox/billing/orders', '1', 'host:2412:11:4ca5365a-2c88', 2, 1798583107943, 10000, NULL),
+	('inbox/billing/orders', '2', 'host:2412:11:4ca5365a-2c88', 2, 1798583107943, 10000, NULL),
+	('inbox/billing/orders', '3', 'host:2412:11:4ca5365a-2c88', 2, 1798583107943, 10000, NULL),
+	('inbox/billing/orders', '4', 'host:2412:11:4ca5365a-2c88', 2, 1798583107943, 10000, NULL),
+	('inbox/billing/orders', '5', 'host:2412:11:4ca5365a-2c88', 2, 1798583107943, 10000, NULL),
+	('inbox/billing/orders', '6', 'host:2412:11:4ca5365a-2c88', 2, 1798583107943, 10000, NULL),
+	('inbox/billing/orders', '7', 'host:2412:11:4ca5365a-2c88', 2, 1798583107943, 10000, NULL),
+	('inbox/kitchen/tickets/members', 'host:2412:12:4ca5365a-2c88', 'host:2412:12:4ca5365a-2c88', 1, 1798583107927, 10000, NULL),
+	('inbox/sagas/replies', '0', 'host:2412:13:4ca5365a-2c88', 2, 1798583107938, 10000, NULL),
+	('inbox/sagas/replies', '1', 'host:2412:13:4ca5365a-2c88', 2, 1798583107938, 10000, NULL),
+	('inbox/sagas/replies', '2', 'host:2412:13:4ca5365a-2c88', 2, 1798583107938, 10000, NULL),
+	('inbox/sagas/replies', '3', 'host:2412:13:4ca5365a-2c88', 2, 1798583107938, 10000, NULL),
+	('inbox/sagas/replies', '4', 'host:2412:13:4ca5365a-2c88', 2, 1798583107938, 10000, NULL),
+	('inbox/sagas/replies', '5', 'host:2412:13:4ca5365a-2c88', 2, 1798583107938, 10000, NULL),
+	('inbox/sagas/replies', '6', 'host:2412:13:4ca5365a-2c88', 2, 1798583107938, 10000, NULL),
+	('inbox/sagas/replies', '7', 'host:2412:13:4ca5365a-2c88', 2, 1798583107938, 10000, NULL),
+	('drained', 'inbox/billing/orders', 'drain', 1, 1798583097796, 600000, NULL),
+	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798583097796, 600000, NULL),
+	('drained', 'inbox/sagas/replies', 'drain', 1, 1798583097796, 600000, NULL),
+	('drained', 'saga/checkout', 'drain', 1, 1798583097796, 600000, NULL),
+	('drained', 'saga/child', 'drain', 1, 1798583097796, 600000, NULL),
+	('drained', 'saga/index', 'drain', 1, 1798583097796, 600000, NULL),
+	('drained', 'saga/report', 'drain', 1, 1798583097796, 600000, NULL),
+	('drained', 'schedule/report', 'drain', 1, 1798583097796, 600000, NULL),
+	('saga-runners/members', 'host:2412:9:4ca5365a-2c88', 'host:2412:9:4ca5365a-2c88', 1, 1798583107923, 10000, '1f110beb-8cdd-4d7e-a8d5-5cbf3ddf0fab'),
+	('outbox/default/members', 'host:2412:10:4ca5365a-2c88', 'host:2412:10:4ca5365a-2c88', 1, 1798583107926, 10000, NULL),
+	('inbox/kitchen/tickets', '1', 'host:2412:12:4ca5365a-2c88', 2, 1798583107946, 10000, NULL),
+	('inbox/kitchen/tickets', '2', 'host:2412:12:4ca5365a-2c88', 2, 1798583107946, 10000, NULL),
+	('inbox/kitchen/tickets', '3', 'host:2412:12:4ca5365a-2c88', 2, 1798583107946, 10000, NULL),
+	('inbox/kitchen/tickets', '4', 'host:2412:12:4ca5365a-2c88', 2, 1798583107946, 10000, NULL),
+	('inbox/kitchen/tickets', '5', 'host:2412:12:4ca5365a-2c88', 2, 1798583107946, 10000, NULL),
+	('inbox/kitchen/tickets', '6', 'host:2412:12:4ca5365a-2c88', 2, 1798583107946, 10000, NULL),
+	('inbox/kitchen/tickets', '7', 'host:2412:12:4ca5365a-2c88', 2, 1798583107946, 10000, NULL),
+	('outbox/default', 'mover', 'host:2412:10:4ca5365a-2c88', 1, 1798583107948, 10000, NULL);
 INSERT INTO holdfast.holdfast_lock VALUES
-	('import', 1798581925550000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:15001:8:f240fc13-41d5/1", "leftMs": 5000}]', 1798581925550, 499607);
+	('import', 1798583097897000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:2412:8:4ca5365a-2c88/1", "leftMs": 5000}]', 1798583097897, 499607);
 INSERT INTO holdfast.holdfast_outbox VALUES
-	('replica', 6, 0, 7, 1798581925869, NULL, '4572a4c7-2fac-485b-9227-32e624d8b570', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2c3d637d2-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798581925843001]],"alive":[["berlin",1798581925843001,{"at":"01a2c3d637d2-0000-berlin","value":"soup"}]]}}', NULL),
-	('default', 9, 1, 8, 1798581925871, NULL, 'ef02cd87-0902-4e50-9880-eddf8d37a1b7', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
+	('replica', 6, 0, 7, 1798583098033, NULL, 'a60f382e-0e46-4075-92e5-9ce2cb28a8d2', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2c3e81aa7-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798583098023001]],"alive":[["berlin",1798583098023001,{"at":"01a2c3e81aa7-0000-berlin","value":"soup"}]]}}', NULL),
+	('default', 9, 1, 8, 1798583098034, NULL, '610de0ca-1003-418d-9a25-608edf8936c3', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_outbox_floor VALUES
-	('default', 2, '1798581922.66353 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
+	('default', 2, '1798583096.8739 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
 INSERT INTO holdfast.holdfast_outbox_later VALUES
-	(1, 'default', 13, 1798668324201, 1798581924201, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
+	(1, 'default', 13, 1798669497363, 1798583097363, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_queue_group VALUES
-	(42077644738756, 'orders', 'mail', 8),
-	(50970999170803, 'orders', 'billing', 8),
-	(84943229160362, 'replies', 'sagas', 8),
-	(22288313758108, 'tickets', 'kitchen', 8);
+	(26248582733324, 'orders', 'mail', 8),
+	(134737728446338, 'orders', 'billing', 8),
+	(9641577150812, 'replies', 'sagas', 8),
+	(6827560185700, 'tickets', 'kitchen', 8);
 INSERT INTO holdfast.holdfast_queue_head VALUES
 	(1, 6, NULL);
 INSERT INTO holdfast.holdfast_queue_message VALUES
-	(0, 1798581924184, 1798581924422, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
-	(1, 1798581924191, 1798581924422, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
-	(2, 1798581924196, 1798581924422, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
-	(3, 1798581924198, 1798581924422, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
-	(4, 1798581924863, 1798581924878, 11, 0, 'tickets', 'asking~19f5up9mxp/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~19f5up9mxp","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
-	(5, 1798581924863, 1798581924878, 15, 0, 'tickets', 'cancelled~1c24phm3x1/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1c24phm3x1","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+	(0, 1798583097358, 1798583097445, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
+	(1, 1798583097360, 1798583097445, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
+	(2, 1798583097361, 1798583097445, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
+	(3, 1798583097362, 1798583097445, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
+	(4, 1798583097618, 1798583097632, 11, 0, 'tickets', 'asking~1sia3zf3vk/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~1sia3zf3vk","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
+	(5, 1798583097618, 1798583097632, 15, 0, 'tickets', 'cancelled~28cweeqdjl/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~28cweeqdjl","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 INSERT INTO holdfast.holdfast_queue_pending VALUES
-	(42077644738756, 0, 1798581924422, 5),
-	(42077644738756, 1, 1798581924422, 7),
-	(42077644738756, 2, 1798581924422, 1),
-	(42077644738756, 3, 1798581924422, 1);
+	(26248582733324, 0, 1798583097445, 5),
+	(26248582733324, 1, 1798583097445, 7),
+	(26248582733324, 2, 1798583097445, 1),
+	(26248582733324, 3, 1798583097445, 1);
 INSERT INTO holdfast.holdfast_queue_topic VALUES
 	('orders', 0, 0),
 	('replies', 0, 0),
 	('tickets', 0, 0);
 INSERT INTO holdfast.holdfast_replica_change VALUES
-	(301, 1, 390903311610);
+	(301, 1, 575827914680);
 INSERT INTO holdfast.holdfast_replica_member VALUES
 	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_replica_record VALUES
-	('cart', 'ada', '[["berlin",1798581925843001]]', '[["berlin",1798581925843001,{"at":"01a2c3d637d2-0000-berlin","value":"soup"}]]', 0, 20686664205384, 136730345155834, 1798581925845, 0);
+	('cart', 'ada', '[["berlin",1798583098023001]]', '[["berlin",1798583098023001,{"at":"01a2c3e81aa7-0000-berlin","value":"soup"}]]', 0, 20686664205384, 187492804636600, 1798583098025, 0);
 INSERT INTO holdfast.holdfast_saga VALUES
-	(232485719942394, 1798581924248, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798668324248, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(27283025542340, 1798581924257, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, '63e12b3e-99f9-4d0a-b130-b497b8c90bd3', 'index', NULL, NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798668324266, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(273322045871631, 1798581924216, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798668324795, 1798581924801, 1798581924680, 1, 'host:15001:3:f240fc13-41d5', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(157169616351315, 1798581924222, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798581924823, 1798581924680, 1, 'host:15001:3:f240fc13-41d5', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(33170061745384, 1798581924229, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798581924823, 1798581924658, 1, 'host:15001:3:f240fc13-41d5', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(128138148633949, 1798581924232, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798581924850, 1798581924657, 1, 'host:15001:3:f240fc13-41d5', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(135580252254805, 1798581924234, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798581924850, 1798581924658, 1, 'host:15001:3:f240fc13-41d5', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(89271143777661, 1798581924208, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798581924658, 1, 'host:15001:3:f240fc13-41d5', NULL, 1798581924852, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(69851228301614, 1798581924243, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798637532078, 1798581924879, 1798581924658, 1, 'host:15001:3:f240fc13-41d5', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
-	(241984491568942, 1798581924219, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798581924910, 1798581924658, 1, 'host:15001:3:f240fc13-41d5', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(66124107232513, 1798581924241, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798632666615, 1798581924854, 1798581924658, 1, 'host:15001:3:f240fc13-41d5', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(20464487122363, 1798581924246, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798581924680, 1, 'host:15001:3:f240fc13-41d5', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
-	(5197252520098, 1798581924881, NULL, 241984491568942, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798668324935, 1798581924939, 1798581924931, 1, 'host:15001:3:f240fc13-41d5', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(224701444046814, 1798581925814, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798581925814, NULL, 1798581925814, 1, 'host:15001:9:f240fc13-41d5', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(96517794343108, 1798581925849, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798581925849, NULL, 1798581925849, 1, 'host:15001:9:f240fc13-41d5', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
+	(97266635758891, 1798583097383, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798669497383, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(147339638718230, 1798583097385, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, '5435b92d-0451-47fd-9057-4ae26afb80e9', 'index', NULL, NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798669497387, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(229588826049091, 1798583097372, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798583097589, 1798583097479, 1, 'host:2412:3:4ca5365a-2c88', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(68459467303730, 1798583097378, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798656398609, 1798583097592, 1798583097479, 1, 'host:2412:3:4ca5365a-2c88', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(38789601197436, 1798583097369, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798669497573, 1798583097581, 1798583097479, 1, 'host:2412:3:4ca5365a-2c88', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(92590701513382, 1798583097371, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798583097609, 1798583097479, 1, 'host:2412:3:4ca5365a-2c88', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(42430713400935, 1798583097373, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798583097609, 1798583097479, 1, 'host:2412:3:4ca5365a-2c88', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(181983597744224, 1798583097374, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798583097609, 1798583097479, 1, 'host:2412:3:4ca5365a-2c88', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(226699690872081, 1798583097375, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798583097609, 1798583097479, 1, 'host:2412:3:4ca5365a-2c88', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(273453338237027, 1798583097382, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798583097479, 1, 'host:2412:3:4ca5365a-2c88', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
+	(35964729312905, 1798583097366, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798583097479, 1, 'host:2412:3:4ca5365a-2c88', NULL, 1798583097644, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(97660392396073, 1798583097380, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798645542898, 1798583097647, 1798583097479, 1, 'host:2412:3:4ca5365a-2c88', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
+	(18663270837126, 1798583097593, NULL, 92590701513382, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798669497646, 1798583097649, 1798583097640, 1, 'host:2412:3:4ca5365a-2c88', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(217279361620817, 1798583098009, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798583098009, NULL, 1798583098009, 1, 'host:2412:9:4ca5365a-2c88', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(171259257428294, 1798583098028, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798583098028, NULL, 1798583098028, 1, 'host:2412:9:4ca5365a-2c88', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
 INSERT INTO holdfast.holdfast_saga_call VALUES
-	(273322045871631, 1798581924708, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581924750, NULL),
-	(89271143777661, 1798581924708, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581924748, NULL),
-	(157169616351315, 1798581924708, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581924772, NULL),
-	(33170061745384, 1798581924708, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581924786, NULL),
-	(128138148633949, 1798581924708, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581924784, NULL),
-	(135580252254805, 1798581924708, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581924792, NULL),
-	(241984491568942, 1798581924708, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581924795, NULL),
-	(273322045871631, 1798581924758, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581924794, NULL),
-	(273322045871631, 1798581924795, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798668324795, 1798581924795, NULL),
-	(66124107232513, 1798581924708, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581924800, NULL),
-	(89271143777661, 1798581924770, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581924807, NULL),
-	(157169616351315, 1798581924781, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581924819, NULL),
-	(33170061745384, 1798581924791, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581924819, NULL),
-	(69851228301614, 1798581924708, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798581924874}', '[{"phase":"compensate","beganAtMs":1798581924867,"retryAtMs":1798637532078,"endedAtMs":1798581924873,"worker":"host:15001:3:f240fc13-41d5","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798637532078, 1798581924802, NULL),
-	(20464487122363, 1798581924708, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798581924900}', '[{"phase":"compensate","beganAtMs":1798581924899,"endedAtMs":1798581924900,"worker":"host:15001:3:f240fc13-41d5","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798581924813, NULL),
-	(89271143777661, 1798581924808, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, NULL, 1798581924839, NULL),
-	(128138148633949, 1798581924800, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581924828, NULL),
-	(135580252254805, 1798581924805, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581924828, NULL),
-	(69851228301614, 1798581924806, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581924828, NULL),
-	(128138148633949, 1798581924833, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(135580252254805, 1798581924833, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(69851228301614, 1798581924833, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798581924833, NULL),
-	(66124107232513, 1798581924813, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798581924844}', '[{"phase":"do","beganAtMs":1798581924842,"retryAtMs":1798632666615,"endedAtMs":1798581924843,"worker":"host:15001:3:f240fc13-41d5","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798632666615, NULL, NULL),
-	(241984491568942, 1798581924814, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581924846, NULL),
-	(20464487122363, 1798581924818, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798581924846, NULL),
-	(241984491568942, 1798581924847, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(20464487122363, 1798581924847, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798581924847, NULL),
-	(224701444046814, 1798581925815, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798581925822, NULL),
-	(224701444046814, 1798581925829, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(5197252520098, 1798581924935, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798668324935, 1798581924935, NULL);
+	(38789601197436, 1798583097493, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798583097520, NULL),
+	(92590701513382, 1798583097493, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798583097522, NULL),
+	(35964729312905, 1798583097493, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798583097528, NULL),
+	(229588826049091, 1798583097493, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798583097536, NULL),
+	(42430713400935, 1798583097493, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798583097553, NULL),
+	(181983597744224, 1798583097493, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798583097551, NULL),
+	(226699690872081, 1798583097493, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798583097552, NULL),
+	(68459467303730, 1798583097493, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798583097569, NULL),
+	(229588826049091, 1798583097549, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798583097579, NULL),
+	(38789601197436, 1798583097533, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798583097572, NULL),
+	(92590701513382, 1798583097535, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798583097572, NULL),
+	(35964729312905, 1798583097537, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798583097572, NULL),
+	(38789601197436, 1798583097573, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798669497573, 1798583097573, NULL),
+	(68459467303730, 1798583097577, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798583097587}', '[{"phase":"do","beganAtMs":1798583097584,"retryAtMs":1798656398609,"endedAtMs":1798583097585,"worker":"host:2412:3:4ca5365a-2c88","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798656398609, NULL, NULL),
+	(42430713400935, 1798583097560, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798583097601, NULL),
+	(181983597744224, 1798583097562, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798583097601, NULL),
+	(226699690872081, 1798583097563, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798583097601, NULL),
+	(92590701513382, 1798583097573, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(181983597744224, 1798583097603, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(226699690872081, 1798583097603, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(35964729312905, 1798583097573, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, NULL, 1798583097635, NULL),
+	(97660392396073, 1798583097493, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798583097640}', '[{"phase":"compensate","beganAtMs":1798583097619,"retryAtMs":1798645542898,"endedAtMs":1798583097640,"worker":"host:2412:3:4ca5365a-2c88","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798645542898, 1798583097583, NULL),
+	(273453338237027, 1798583097493, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798583097641}', '[{"phase":"compensate","beganAtMs":1798583097619,"endedAtMs":1798583097641,"worker":"host:2412:3:4ca5365a-2c88","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798583097589, NULL),
+	(97660392396073, 1798583097590, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798583097607, NULL),
+	(273453338237027, 1798583097596, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798583097607, NULL),
+	(97660392396073, 1798583097608, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798583097608, NULL),
+	(273453338237027, 1798583097608, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798583097608, NULL),
+	(18663270837126, 1798583097646, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798669497646, 1798583097646, NULL),
+	(217279361620817, 1798583098010, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798583098013, NULL),
+	(217279361620817, 1798583098014, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_saga_runner VALUES
 	('checkout', '', NULL, '{"concurrencyPerWorker":10}'),
 	('child', '', NULL, '{"concurrencyPerWorker":10}'),
 	('index', '', NULL, '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
 	('report', '', 'schedule', '{"concurrencyPerWorker":10}'),
-	('checkout', 'host:15001:9:f240fc13-41d5', NULL, '{"concurrencyPerWorker":10}'),
-	('child', 'host:15001:9:f240fc13-41d5', NULL, '{"concurrencyPerWorker":10}'),
-	('index', 'host:15001:9:f240fc13-41d5', NULL, '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
-	('report', 'host:15001:9:f240fc13-41d5', 'schedule', '{"concurrencyPerWorker":10}');
+	('checkout', 'host:2412:9:4ca5365a-2c88', NULL, '{"concurrencyPerWorker":10}'),
+	('child', 'host:2412:9:4ca5365a-2c88', NULL, '{"concurrencyPerWorker":10}'),
+	('index', 'host:2412:9:4ca5365a-2c88', NULL, '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
+	('report', 'host:2412:9:4ca5365a-2c88', 'schedule', '{"concurrencyPerWorker":10}');
 INSERT INTO holdfast.holdfast_saga_schedule VALUES
-	('report', 1798581924603, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:15001:9:f240fc13-41d5","isFunction":true}]', NULL, NULL, 1798599600000, NULL, 1, NULL, NULL, NULL);
+	('report', 1798583097469, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:2412:9:4ca5365a-2c88","isFunction":true}]', NULL, NULL, 1798599600000, NULL, 1, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_saga_signal VALUES
-	(1798581925857480, 'signalled', 33170061745384, 'checkout', 'approved', '1dc3cf0a-b3ec-4a73-bd20-7c4449bd5a9a', 'null', 1798581925857, NULL),
-	(1798581925866988, 'cancelled', 135580252254805, 'checkout', '/cancel', '4035a363-f0d2-41ce-9490-599fb7571dfe', NULL, 1798581925867, NULL);
+	(1798583098029371, 'signalled', 42430713400935, 'checkout', 'approved', '34027733-62cf-4ad9-bbba-c380944c5b3d', 'null', 1798583098029, NULL),
+	(1798583098031396, 'cancelled', 226699690872081, 'checkout', '/cancel', '0a098aa0-c227-487d-a73a-e8bf1ff2715b', NULL, 1798583098031, NULL);
 INSERT INTO holdfast.holdfast_schema VALUES
 	(1, 1, 1);
 INSERT INTO holdfast.holdfast_two_phase VALUES
-	('8f454f9ca709c5b1155e14ac', '181d90aaa478ab78', 'commit', '{"bank":"7724850533274368694/5"}', '788ea651-0bf8-481f-a23e-1a6d157bab86', 1798581925452, 1798581925460, 1798581925489, NULL, 949, 315360000000),
-	('fe394240b1a429cc5b9d00c1', '181d90aaa478ab78', 'commit', '{"bank":"7724850533274368694/5"}', '788ea651-0bf8-481f-a23e-1a6d157bab86', 1798581925518, 1798581925523, NULL, NULL, 953, 315360000000);
+	('9a254e4ab8d4210a3c5bc8fa', '2b2f9bba4de2aad4', 'commit', '{"bank":"7724855578018679174/5"}', '7431b946-46f7-4b6c-8c5c-05b71c64c1d0', 1798583097849, 1798583097854, 1798583097870, NULL, 950, 315360000000),
+	('24654f26a0842a6cfb52c55e', '2b2f9bba4de2aad4', 'commit', '{"bank":"7724855578018679174/5"}', '7431b946-46f7-4b6c-8c5c-05b71c64c1d0', 1798583097883, 1798583097885, NULL, NULL, 954, 315360000000);
 INSERT INTO holdfast.holdfast_two_phase_log VALUES
-	('default', '181d90aaa478ab78', '{"shop":"7724850533274368694/5 22663534 7724850533274368694/5 22663534","bank":"7724850533274368694/5 22663534 7724850533274368694/5 22663534"}', 0);
+	('default', '2b2f9bba4de2aad4', '{"shop":"7724855578018679174/5 56873903 7724855578018679174/5 56873903","bank":"7724855578018679174/5 56873903 7724855578018679174/5 56873903"}', 0);
 INSERT INTO holdfast.holdfast_two_phase_receipt VALUES
-	('181d90aaa478ab78', 'bank', 1798581925452, '8f454f9ca709c5b1155e14ac');
+	('2b2f9bba4de2aad4', 'bank', 1798583097849, '9a254e4ab8d4210a3c5bc8fa');
 INSERT INTO public.effect VALUES
 	('request', ''),
-	('billing handled', ''),
-	('completed reserve', ''),
 	('sleeping reserve', ''),
+	('completed reserve', ''),
+	('parent reserve', ''),
 	('waiting reserve', ''),
 	('asking reserve', ''),
-	('signalled reserve', ''),
 	('cancelled reserve', ''),
-	('parent reserve', ''),
+	('signalled reserve', ''),
 	('retrying reserve', ''),
 	('compensating reserve', ''),
 	('stuck reserve', ''),
 	('completed ship', ''),
-	('asking cook', '["replies","asking~19f5up9mxp","cook"]'),
-	('cancelled cook', '["replies","cancelled~1c24phm3x1","cook"]'),
+	('billing handled', ''),
+	('cancelled cook', '["replies","cancelled~28cweeqdjl","cook"]'),
+	('asking cook', '["replies","asking~1sia3zf3vk","cook"]'),
 	('transfer finished credit', ''),
 	('transfer finished debit', ''),
 	('transfer decided credit', ''),
 	('crashed reserve', ''),
-	('given', '{"key":"66bf5b4d-c66b-8f9f-92f5-da9f416b4dd4","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTgxOTI1ODQzMDAxXV0","id":"7825488622542424286","token":"1798581925550000"}');
-SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798581922679957, true);
+	('given', '{"key":"14eeab76-65f6-8ea8-aa2b-2064e4bd905c","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTgzMDk4MDIzMDAxXV0","id":"7825488622542424286","token":"1798583097897000"}');
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798583096890326, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_later_id_seq', 1, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_sequence_seq', 8, true);
 ALTER TABLE ONLY holdfast.holdfast_audit
@@ -1292,13 +1292,13 @@ CREATE INDEX holdfast_two_phase_finished ON holdfast.holdfast_two_phase USING bt
 CREATE INDEX holdfast_two_phase_open ON holdfast.holdfast_two_phase USING btree (log, begun_at_ms, id) WHERE (finished_at_ms IS NULL);
 CREATE TRIGGER holdfast_count AFTER INSERT OR DELETE OR UPDATE ON holdfast.holdfast_replica_record FOR EACH ROW EXECUTE FUNCTION holdfast.holdfast_replica_count();
 CREATE TRIGGER holdfast_count_all AFTER TRUNCATE ON holdfast.holdfast_replica_record FOR EACH STATEMENT EXECUTE FUNCTION holdfast.holdfast_replica_count();
-UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7724850533274368694/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
+UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7724855578018679174/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
 COMMIT;
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer decided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(181d90aaa478ab78,bank,1798581925518,fe394240b1a429cc5b9d00c1)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:181d90aaa478ab78:fe394240b1a429cc5b9d00c1:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(2b2f9bba4de2aad4,bank,1798583097883,24654f26a0842a6cfb52c55e)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:2b2f9bba4de2aad4:24654f26a0842a6cfb52c55e:bank';
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer undecided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(181d90aaa478ab78,bank,1798581925523,074b4fd0b59053bc8e7aefce)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:181d90aaa478ab78:074b4fd0b59053bc8e7aefce:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(2b2f9bba4de2aad4,bank,1798583097885,c07648c5839eee1b1b2e5bf6)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:2b2f9bba4de2aad4:c07648c5839eee1b1b2e5bf6:bank';

@@ -34,8 +34,14 @@ interface Stored {
   gaps?: readonly Gap[]
 }
 
-const SOURCE =
-  /(?<!\.race)\.([cm]?[jt]sx?|sql|prisma|py|go|java|kt|scala|rb|php|rs|cs|exs?)$|^(requirements.*\.txt|(uv|poetry|Gemfile|Cargo)\.lock|go\.sum|pom\.xml|\.env(\..+)?|package(-lock)?\.json|yarn\.lock|pnpm-lock\.yaml)$/
+const SOURCE = new RegExp(
+  [
+    /(?<!\.race)\.([cm]?[jt]sx?|sql|prisma|py|go|java|kt|scala|rb|php|rs|cs|exs?)$/,
+    /^(requirements.*\.txt|(uv|poetry|Gemfile|Cargo)\.lock|go\.sum|pom\.xml|\.env(\..+)?|package(-lock)?\.json|yarn\.lock|pnpm-lock\.yaml)$/,
+  ]
+    .map(({ source }) => source)
+    .join('|'),
+)
 
 export class HuntCache {
   readonly #root: string

@@ -37,7 +37,8 @@ const OWN_RELATIONS = `
     select c.oid, c.relkind, format('%I.%I', n.nspname, c.relname) as name
     from pg_class c join pg_namespace n on n.oid = c.relnamespace
     where c.relkind in ('r', 'p', 'S') and n.nspname !~ '^(pg_|information_schema)'
-      and c.relname !~* '^(_*(prisma|drizzle|knex|kysely|mikro_orm|typeorm|schema|pg)?_?migrations?(_lock)?(_id_seq|_index_seq)?|sequelizemeta|flyway_schema_history)$'
+      and c.relname !~* '^(_*(prisma|drizzle|knex|kysely|mikro_orm|typeorm|schema|pg)?_?migrations?(_lock)?(_id_seq|_index_seq)?)$'
+      and lower(c.relname) not in ('sequelizemeta', 'flyway_schema_history')
       and not exists (select from pg_depend d where d.classid = 'pg_class'::regclass and d.objid = c.oid and d.deptype = 'e')`
 
 const CATALOG = `

@@ -195,7 +195,8 @@ function railsEnvironment({ RUBYOPT = '' }: Environment, folder: string): Enviro
 export function consentError(): Error {
   return new HoldfastError('HUNT_FAILED', {
     reason:
-      'the search sends each request hundreds of times, and can block calls to other services only in Node and Python. Point the server to stubs or disposable services, then pass --allow any',
+      'the search sends each request hundreds of times, and can block calls to other services only in Node and Python. ' +
+      'Point the server to stubs or disposable services, then pass --allow any',
   })
 }
 

@@ -206,7 +206,8 @@ class Recorder {
       )
         this.#fail(
           failure(
-            `${requestNameOf(request, undefined)} bypassed the proxy: the server must take its database from DATABASE_URL, or from PGHOST and PGPORT. Name that database with --store`,
+            `${requestNameOf(request, undefined)} bypassed the proxy: the server must take its database from DATABASE_URL, ` +
+              'or from PGHOST and PGPORT. Name that database with --store',
           ),
         )
       await delay(TRAIL_MS) // Statements that follow the response belong to the request.

@@ -31,7 +31,10 @@ describe.each(inThisRun(stores))('replicas on $name', ({ name, open }) => {
     await running.stop() // also waits for the automatic first pull, which would update the timestamps
 
     expect((await run('status')).out).toMatch(
-      /^berlin: reads are at most .* old\n1 records, 0 tombstones, 1 conflicts.*\npeer +last contact +caught up with peer +peer caught up\nparis +.* ago +.* ago +.* ago\n$/,
+      new RegExp(
+        '^berlin: reads are at most .* old\n1 records, 0 tombstones, 1 conflicts.*\n' +
+          'peer +last contact +caught up with peer +peer caught up\nparis +.* ago +.* ago +.* ago\n$',
+      ),
     )
     expect((await run('status', '--json')).json()).toMatchObject({
       replica: 'berlin',

@@ -263,7 +263,8 @@ describe('a second live generator on the file', () => {
        const net = require('node:net');
        const { readdirSync } = require('node:fs');
        const { workerData, parentPort } = require('node:worker_threads');
-       import(workerData.tsx).then(({ tsImport }) => tsImport(workerData.module, workerData.parent)).then(async ({ fileCounter, createIdGenerator, feistel }) => {
+       import(workerData.tsx).then(({ tsImport }) => tsImport(workerData.module, workerData.parent))
+         .then(async ({ fileCounter, createIdGenerator, feistel }) => {
          const ids = createIdGenerator(fileCounter(workerData.path), { instance: 3, permutation: feistel('public') });
          parentPort.postMessage(await ids.next().then(() => 'given', (error) => error.code));
        }).catch((error) => parentPort.postMessage(String(error.stack)));`,

@@ -84,7 +84,8 @@ function databaseNotEmptyError(name: string, tables: readonly string[]): CliErro
   return new CliError(
     'DATABASE_NOT_EMPTY',
     EXIT.unreachable,
-    `the database ${name} holds rows${where}, and a search changes and deletes rows: use an empty database, or confirm this database with --store postgres://…`,
+    `the database ${name} holds rows${where}, and a search changes and deletes rows: ` +
+      'use an empty database, or confirm this database with --store postgres://…',
   )
 }
 

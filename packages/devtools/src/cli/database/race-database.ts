@@ -244,7 +244,8 @@ function connectedTooEarlyError(cause: unknown): CliError {
   return new CliError(
     'DATABASE_MISSING',
     EXIT.unreachable,
-    `the race file connects while it is loaded, but no database is running yet: pass --store ${EMBEDDED} to start a temporary server first, or pass --store postgres://…`,
+    'the race file connects while it is loaded, but no database is running yet: ' +
+      `pass --store ${EMBEDDED} to start a temporary server first, or pass --store postgres://…`,
     { cause },
   )
 }

@@ -61,7 +61,10 @@ function badge(standing: Standing): string {
 }
 
 function link(finding: HuntFinding, standing: Standing): string {
-  return `<a href="#${finding.id}">${badge(standing)}<b>${escaped(pairText(finding))}</b><span class="muted">${escaped(cut(summaryOf(finding), 120))}</span></a>`
+  return (
+    `<a href="#${finding.id}">${badge(standing)}<b>${escaped(pairText(finding))}</b><span ` +
+    `class="muted">${escaped(cut(summaryOf(finding), 120))}</span></a>`
+  )
 }
 
 function card(finding: HuntFinding, standing: Standing, { accepted, acceptedFile }: HuntReport): string {

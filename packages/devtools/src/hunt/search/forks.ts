@@ -149,7 +149,10 @@ export class ForkedTests {
 
   notReady(): string {
     const [key] = this.#missing
-    return `the second run of the command ${key === undefined ? 'has ended' : `did not reach the call ${key}`}; its output ends with: ${this.#launched?.output()}`
+    return (
+      `the second run of the command ${key === undefined ? 'has ended' : `did not reach the call ${key}`}; its output ends with: ` +
+      `${this.#launched?.output()}`
+    )
   }
 
   /** Waits for all images, and returns the copies A and B. */

@@ -77,8 +77,19 @@ export class Noise implements NoiseData {
  * Matches one word. A word is a marked generated value, a timestamp, a time of day, a prefix such as `INV-`
  * in `INV-1767225600000`, a number with a fraction, or a sequence of letters, digits and hyphens.
  */
-export const WORD =
-  /\uE000[^\uE001]*\uE001|\d{4}-\d\d-\d\d(?:[T ]\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:\s?(?:Z|[+-]\d\d(?::?\d\d)?)(?!\d))?)?(?![\w-])|\d\d:\d\d:\d\d(?:\.\d+)?|\p{L}+[_-](?=\d{13}\b)|-?\d+\.\d+(?![\p{L}\p{N}_-]{3})|[\p{L}\p{N}_-]+/gu
+export const WORD = new RegExp(
+  [
+    /\uE000[^\uE001]*\uE001/u,
+    /\d{4}-\d\d-\d\d(?:[T ]\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:\s?(?:Z|[+-]\d\d(?::?\d\d)?)(?!\d))?)?(?![\w-])/u,
+    /\d\d:\d\d:\d\d(?:\.\d+)?/u,
+    /\p{L}+[_-](?=\d{13}\b)/u,
+    /-?\d+\.\d+(?![\p{L}\p{N}_-]{3})/u,
+    /[\p{L}\p{N}_-]+/u,
+  ]
+    .map(({ source }) => source)
+    .join('|'),
+  'gu',
+)
 /** Used instead of a word's position if the whole text varies between runs. */
 export const WHOLE_TEXT = 'all'
 /** The minimum length for recognizing copies of a random value. Shorter values could match by accident. */

@@ -46,7 +46,9 @@ export function learnSerialRuns(
       const orderText = order.map((index) => names[index]).join(', then ')
       throw new HoldfastError('RACE_SCHEDULE_DIVERGED', {
         step: 0,
-        reason: `race "${race}": the serial order ${orderText} produced two different outcomes: ${how}. Either the tasks or setup are not deterministic, or setup does not undo the changes of the previous run`,
+        reason:
+          `race "${race}": the serial order ${orderText} produced two different outcomes: ${how}. ` +
+          'Either the tasks or setup are not deterministic, or setup does not undo the changes of the previous run',
       })
     }
     if (learned.unexplained !== undefined) fail(learned.unexplained)

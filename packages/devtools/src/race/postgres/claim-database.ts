@@ -21,7 +21,9 @@ export async function claimDatabase(race: string, control: RawClient, waitMs: nu
     if (rows[0].free === true) return
     if (realNow() - began > waitMs)
       throw new HoldfastError('RACE_BUSY', {
-        reason: `race "${race}" was not searched: another process has been running a search on the database "${rows[0].name}" for longer than ${waitMs} ms; run such test files one after the other, or give each file its own database`,
+        reason:
+          `race "${race}" was not searched: another process has been running a search on the database "${rows[0].name}" for ` +
+          `longer than ${waitMs} ms; run such test files one after the other, or give each file its own database`,
       })
     await delay(POLL_MS)
   }

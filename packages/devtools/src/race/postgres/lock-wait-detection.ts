@@ -293,6 +293,8 @@ function settledWithin(op: Op, ms: number): Promise<boolean> {
 /** Returns the error for a statement that timed out although no task was blocking it. */
 function noReplyError(op: Op, ms: number): HoldfastError<'RACE_UNCONTROLLED_AWAIT'> {
   return new HoldfastError('RACE_UNCONTROLLED_AWAIT', {
-    reason: `"${op.text}" got no answer within ${ms} ms, and no task blocks it: either it is slow (increase stallTimeoutMs), or it waits for a session that is not one of the tasks`,
+    reason:
+      `"${op.text}" got no answer within ${ms} ms, and no task blocks it: either it is slow (increase stallTimeoutMs), ` +
+      'or it waits for a session that is not one of the tasks',
   })
 }

@@ -111,7 +111,8 @@ export class PgRowRestorer {
       throw new HoldfastError('CONFIG_INVALID', {
         subject: 'race',
         problems: [
-          `the race has no setup, and the database user is not allowed to restore the rows of ${tables.map(({ name }) => name).join(', ')}: add a setup, connect as a superuser, or run "grant set on parameter session_replication_role"`,
+          'the race has no setup, and the database user is not allowed to restore the rows of ' +
+            `${tables.map(({ name }) => name).join(', ')}: add a setup, connect as a superuser, or run "grant set on parameter session_replication_role"`,
         ],
       })
     }
@@ -120,6 +121,6 @@ export class PgRowRestorer {
 
 /** Runs an empty transaction and returns its 32-bit id, which is comparable with `xmin`. */
 export async function currentTransaction(control: RawClient): Promise<string> {
-  const { rows } = await control.query(`select (pg_catalog.txid_current() % 4294967296)::text as id`)
+  const { rows } = await control.query('select (pg_catalog.txid_current() % 4294967296)::text as id')
   return rows[0].id
 }

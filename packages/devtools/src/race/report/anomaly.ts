@@ -66,7 +66,8 @@ export function diagnose(evidence: Evidence, catalog: SqlCatalog): Diagnosis {
   const shared = sharedTransaction(steps)
   if (shared !== undefined) {
     const text =
-      'a connection for each request: the tasks share one connection, so they also share its transaction, and neither locks nor SERIALIZABLE help. Use pool.connect() for each transaction'
+      'a connection for each request: the tasks share one connection, so they also share its transaction, ' +
+      'and neither locks nor SERIALIZABLE help. Use pool.connect() for each transaction'
     return { ...diagnosisOf('shared connection', [], [{ text }]), responsible: shared }
   }
   const all = rowAccessesOf(steps, catalog)

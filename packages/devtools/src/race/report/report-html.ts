@@ -101,7 +101,12 @@ function section(report: RaceReport, at: number): string {
     return `${begin}: ${report.ok ? 'no race found' : 'no verdict'}</h2>${notes(report)}<p>${escapeText(coverageText(report))}</p></section>`
   return `${begin}: ${escapeText(finding.anomaly)}</h2>
 ${findingHtml(report, finding)}
-${others.map((other) => `<details><summary>Also found: ${escapeText(headline(other, report.tasks))}</summary>${findingHtml(report, other)}</details>`).join('\n')}
+${others
+  .map(
+    (other) => `<details><summary>Also found: ${escapeText(headline(other, report.tasks))}</summary>
+${findingHtml(report, other)}</details>`,
+  )
+  .join('\n')}
 ${notes(report)}<p>${escapeText(coverageText(report))}.</p></section>`
 }
 
@@ -109,7 +114,8 @@ function findingHtml(report: RaceReport, finding: RaceFinding): string {
   const { tasks } = report
   const decision = decisionText(finding)
   return `<p class="headline">${escapeText(headline(finding, tasks))}.</p>
-${decision === undefined ? '' : `<p>${escapeText(decision)}.</p>\n`}${changes(finding)}<div class="scroll"><table class="steps" style="--tasks: ${tasks.length}"><tr><th></th>${tasks.map((task) => `<th>${escapeText(task)}</th>`).join('')}</tr>
+${decision === undefined ? '' : `<p>${escapeText(decision)}.</p>\n`}${changes(finding)}<div class="scroll"><table class="steps" style="--tasks: ${tasks.length}">
+<tr><th></th>${tasks.map((task) => `<th>${escapeText(task)}</th>`).join('')}</tr>
 ${lanes(tasks, finding)}</table></div>
 ${deadlock(finding)}<p><b>Remedy:</b> ${escapeText(finding.remedy)}.</p>
 ${remedies(finding)}<div class="scroll">${outcomes(report, finding)}</div>

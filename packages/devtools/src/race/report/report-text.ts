@@ -125,7 +125,8 @@ export function noteTexts({
     ...notes,
     ...(finding === undefined ? refused : []).map(
       ({ task, error }) =>
-        `${task} was refused in some schedules, but never in a serial order (${error}); the data is consistent, but the caller gets an error unless the task retries`,
+        `${task} was refused in some schedules, but never in a serial order (${error}); the data is consistent, ` +
+        'but the caller gets an error unless the task retries',
     ),
     ...(coverage.unrepeated === 0
       ? []
@@ -147,7 +148,10 @@ export function preemptionsText(count: number): string {
 
 export function coverageText({ coverage }: RaceReport): string {
   const { schedules, outcomes, estimatedSpace, seconds } = coverage
-  return `${schedules} runs (including each serial order twice), ${plural(outcomes, 'outcome')}, an estimated ${plural(estimatedSpace, 'schedule')} in all, ${seconds.toFixed(2)} s; ${extentText(coverage)}`
+  return (
+    `${schedules} runs (including each serial order twice), ${plural(outcomes, 'outcome')}, ` +
+    `an estimated ${plural(estimatedSpace, 'schedule')} in all, ${seconds.toFixed(2)} s; ${extentText(coverage)}`
+  )
 }
 
 function extentText(coverage: RaceReport['coverage']): string {

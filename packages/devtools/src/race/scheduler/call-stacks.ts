@@ -24,8 +24,15 @@ const MAX_FRAMES = 40
 const MAX_ORIGINS = 60
 
 /** Packages that only pass statements on. Their lines do not tell a reader anything. */
-const PLUMBING =
-  /[\\/]node_modules[\\/](pg(-[\w-]+)?|postgres|knex|tarn|kysely|typeorm|drizzle-orm|sequelize(-pool)?|objection|slonik|think-model(-\w+)?|bluebird|tslib|rxjs|holdfast(-devtools)?|@(prisma|mikro-orm|opentelemetry|sequelize|vitest)[\\/][^\\/]+)[\\/]/
+const PLUMBING = new RegExp(
+  [
+    /[\\/]node_modules[\\/](pg(-[\w-]+)?|postgres|knex|tarn|kysely|typeorm|drizzle-orm|sequelize(-pool)?)[\\/]/,
+    /[\\/]node_modules[\\/](objection|slonik|think-model(-\w+)?|bluebird|tslib|rxjs|holdfast(-devtools)?)[\\/]/,
+    /[\\/]node_modules[\\/](@(prisma|mikro-orm|opentelemetry|sequelize|vitest)[\\/][^\\/]+)[\\/]/,
+  ]
+    .map(({ source }) => source)
+    .join('|'),
+)
 
 let origins: WeakMap<object, Origin> | undefined
 

@@ -425,7 +425,9 @@ function uncontrolled(task: Task, began: Error): Error {
   return new HoldfastError(
     'RACE_UNCONTROLLED_AWAIT',
     {
-      reason: `task ${task.name} waits for something that the search does not control (${began.message}${callSiteText(began)}): move the call out of the task, or replace it with a stub`,
+      reason:
+        `task ${task.name} waits for something that the search does not control (${began.message}${callSiteText(began)}): ` +
+        'move the call out of the task, or replace it with a stub',
     },
     { cause: began },
   )

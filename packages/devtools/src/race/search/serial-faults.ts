@@ -27,7 +27,8 @@ export function faultWithoutConcurrency(
       return faultOf(
         'transaction left open',
         `${task} returned a connection to its pool inside a transaction, so the next user of the connection continues that transaction`,
-        'one connection for the whole transaction: pool.connect(), then BEGIN to COMMIT or ROLLBACK on that client, then release(); pool.query() may send each statement over another connection',
+        'one connection for the whole transaction: pool.connect(), then BEGIN to COMMIT or ROLLBACK on that client, then release(); ' +
+          'pool.query() may send each statement over another connection',
         run.steps.flatMap((step) => (step.task === task && hasKind(step, 'begin') ? step.number : [])),
       )
     const left = run.leftStates[index]?.find(({ isFault }) => isFault)

@@ -112,7 +112,8 @@ it('does not let the timeout of a test runner fail the recording', async () => {
 const twoTests = (encode: string, decode: string) => `
   const app = new Hono()
   app.post('/ping', async (c) => {
-    const found = await q('update monitor set pings = pings + 1 where slug = $1 and token = $2 returning 1', ${decode}(c.req.query('m')), c.req.header('authorization'))
+    const found = await q('update monitor set pings = pings + 1 where slug = $1 and token = $2 returning 1',
+      ${decode}(c.req.query('m')), c.req.header('authorization'))
     return c.json({}, found ? 200 : 404)
   })
   app.post('/rename', async (c) => {

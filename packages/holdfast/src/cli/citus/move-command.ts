@@ -20,7 +20,8 @@ export const moveCommand: Command = {
   name: 'store move',
   summary: 'move a store and its shards to another worker of Citus',
   description: [
-    "Needs pg_dump and pg_restore, and a role that owns the store and the distributed tables. The store's keys wait while its tables are copied. Running processes follow without a restart.",
+    'Needs pg_dump and pg_restore, and a role that owns the store and the distributed tables. ' +
+      "The store's keys wait while its tables are copied. Running processes follow without a restart.",
     "If the command is interrupted, repeat it. To give up, repeat it with the store's former worker.",
   ].join('\n'),
   positionals: ['NAME'],

@@ -7,7 +7,8 @@ export const eraseCommand: Command = {
   name: 'erase',
   summary: "erase one person's payloads, results and errors",
   description:
-    'Ids and keys stay, so that nothing is repeated. Unfinished work, such as a dead letter, keeps its data and is listed; the command then exits with 1. Brokers and backups keep their copies.',
+    'Ids and keys stay, so that nothing is repeated. Unfinished work, such as a dead letter, keeps its data and is listed; ' +
+    'the command then exits with 1. Brokers and backups keep their copies.',
   options: {
     ...STORE_OPTIONS,
     'message-key': { type: 'string', value: 'KEY', summary: 'the finished events with this key' },

@@ -41,7 +41,8 @@ export async function judgePlacement({ store, shard }: OpenedStore): Promise<Doc
       warning(
         'anchor',
         'this node has no shard of holdfast_citus.anchor, so each write needs all workers',
-        "on a worker, run rebalance_table_shards('holdfast_citus.anchor'); on the coordinator, run citus_add_local_table_to_metadata('holdfast_citus.coordinator_anchor')",
+        "on a worker, run rebalance_table_shards('holdfast_citus.anchor'); on the coordinator, " +
+          "run citus_add_local_table_to_metadata('holdfast_citus.coordinator_anchor')",
       ),
     )
   const citus = shard?.set.source.citus

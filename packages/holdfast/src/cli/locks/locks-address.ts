@@ -7,7 +7,8 @@ export const LOCKS_OPTIONS: Readonly<Record<string, OptionSpec>> = {
     type: 'string',
     value: 'URL',
     summary:
-      'an external lock server: redis://…, etcd://HOST:PORT,… or zookeeper://HOST:PORT,…; default: the environment variable HOLDFAST_LOCKS, else the store',
+      'an external lock server: redis://…, etcd://HOST:PORT,… or zookeeper://HOST:PORT,…; ' +
+      'default: the environment variable HOLDFAST_LOCKS, else the store',
   },
   ...STORE_OPTIONS,
   prefix: {

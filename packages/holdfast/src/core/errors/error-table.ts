@@ -49,7 +49,8 @@ const generalErrors = {
     outcome: 'not-applied',
     message: (d: { readonly reason: string }) => d.reason,
     cause:
-      'The database, driver or transaction type does not support the operation. Examples are a row lock outside a transaction, and COMMIT or ROLLBACK sent as a statement.',
+      'The database, driver or transaction type does not support the operation. Examples are a row lock outside a transaction, ' +
+      'and COMMIT or ROLLBACK sent as a statement.',
     remedy: 'Use the alternative that the message suggests.',
     permanent: true,
   },
@@ -76,7 +77,8 @@ const generalErrors = {
     message: (d: { readonly subject: string; readonly issues: readonly PayloadIssue[] }) =>
       `${d.subject}: ${d.issues.map(({ path, message }) => (path === '$' ? message : `${path}: ${message}`)).join('; ')}`,
     cause:
-      "A value does not match its schema or cannot be encoded. `issues` lists the path and type of each invalid field, but never its value. `issues[n].detail` holds the schema library's message. That message may quote the value, so logs and JSON omit it.",
+      'A value does not match its schema or cannot be encoded. `issues` lists the path and type of each invalid field, but never its ' +
+      "value. `issues[n].detail` holds the schema library's message. That message may quote the value, so logs and JSON omit it.",
     remedy: 'Correct the value.',
   },
 } as const satisfies Record<string, ErrorKind>
@@ -154,7 +156,8 @@ const storeErrors = {
     message: (d: { readonly sqlState?: string | undefined; readonly hint?: string | undefined }) =>
       `the database rejected the statement${d.sqlState === undefined ? '' : ` (${d.sqlState})`}${d.hint === undefined ? '' : `: ${d.hint}`}`,
     cause:
-      'The database rejected the statement. `sqlState` is the SQLSTATE or the SQLite result code. `sqlState` is undefined if a trigger or row-level security skipped a versioned update.',
+      'The database rejected the statement. `sqlState` is the SQLSTATE or the SQLite result code. ' +
+      '`sqlState` is undefined if a trigger or row-level security skipped a versioned update.',
     remedy:
       "Read `hint` and the driver's error in `cause`. The hint has the database's own text, unless that may quote a value.",
   },
@@ -179,7 +182,8 @@ const storeErrors = {
       'no reply to COMMIT, so the transaction may or may not have committed; if it ran in hf.once, repeat the call with the same key to settle it',
     cause: 'The connection was lost after COMMIT was sent.',
     remedy:
-      '`hf.once` settles the outcome: repeat the call with the same key. It returns the stored result if the transaction has committed, and otherwise runs it again. Without `hf.once`, check the rows that the transaction would have written.',
+      '`hf.once` settles the outcome: repeat the call with the same key. It returns the stored result if the transaction has ' +
+      'committed, and otherwise runs it again. Without `hf.once`, check the rows that the transaction would have written.',
   },
   AFTER_COMMIT_FAILED: {
     outcome: 'applied',
@@ -367,7 +371,8 @@ const lockErrors = {
     message: (d: { readonly engine: string; readonly reason: string; readonly remedy: string }) =>
       `cannot use ${d.engine}: ${d.reason}; ${d.remedy}`,
     cause:
-      'Redis, etcd or ZooKeeper reported an error that a retry cannot fix, such as a refused login or a missing permission. The outcome is `unknown` if the client was closed.',
+      'Redis, etcd or ZooKeeper reported an error that a retry cannot fix, such as a refused login or a missing permission. ' +
+      'The outcome is `unknown` if the client was closed.',
     remedy:
       'Fix the cause before you retry. If a lock entry was left behind, it expires with its lease or session.',
   },
@@ -399,7 +404,8 @@ const messageErrors = {
     message: (d: { readonly broker: string }) =>
       `the messages of this database travel through the broker ${JSON.stringify(d.broker)}, which this worker does not have`,
     cause:
-      'A worker with the option `broker` has moved the messages to that broker. This worker has another broker, or none. It neither relays nor reads from the broker, so events wait in the outbox.',
+      'A worker with the option `broker` has moved the messages to that broker. This worker has another broker, or none. ' +
+      'It neither relays nor reads from the broker, so events wait in the outbox.',
     remedy:
       'Give this worker the same broker. To leave the broker, let its consumers finish, stop its workers, and run `holdfast route --reset`.',
   },
@@ -625,7 +631,8 @@ const causalityErrors = {
   CLOCK_DRIFT: {
     outcome: 'not-applied',
     message: (d: { readonly replica: string; readonly aheadMs: number; readonly maxDriftMs: number }) =>
-      `a timestamp from replica ${JSON.stringify(d.replica)} is ${d.aheadMs} ms ahead of the local clock, but only ${d.maxDriftMs} ms are allowed; compare the clocks of both machines`,
+      `a timestamp from replica ${JSON.stringify(d.replica)} is ${d.aheadMs} ms ahead of the local clock, ` +
+      `but only ${d.maxDriftMs} ms are allowed; compare the clocks of both machines`,
     cause: 'A stamp of another replica is more than `maxDriftMs` ahead of this clock.',
     remedy: 'Correct the wrong clock. If it was ahead, write the record again at that replica.',
   },
@@ -826,7 +833,8 @@ const twoPhaseErrors = {
     message: (d: { readonly id: string; readonly reason: keyof typeof ABORT_REASONS }) =>
       `two-phase transaction ${d.id} was aborted: ${ABORT_REASONS[d.reason]}`,
     cause:
-      'The commit decision was not stored. `reason` is `recovery` (recovery aborted first), `late` (the deadline passed) or `lost` (the connection to the log was lost).',
+      'The commit decision was not stored. `reason` is `recovery` (recovery aborted first), ' +
+      '`late` (the deadline passed) or `lost` (the connection to the log was lost).',
     remedy: 'Retry the transaction. If recovery aborts healthy transactions, increase `inDoubtTimeoutMs`.',
   },
   TWO_PHASE_IN_DOUBT: {

@@ -82,7 +82,8 @@ export async function changeDeadLetters(
 function lockDeadLetters(tx: Transaction, where: Sql, limit: number): Promise<Locked[]> {
   const { dialect } = tx.store
   return tx.query<Locked>(
-    sql`select id, source from ${tx.store.table('dead_letter')} where ${where} order by failed_at_ms, id limit ${limit}${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`,
+    sql`select id, source from ${tx.store.table('dead_letter')} where ${where}
+      order by failed_at_ms, id limit ${limit}${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`,
   )
 }
 
@@ -118,7 +119,9 @@ async function copyToOutboxes(tx: Transaction, deadLetterRows: readonly Locked[]
     deadLetterRows.map(({ id, source }) => [id, outboxOf(source) as string]),
   )
   await tx.execute(
-    sql`insert into ${store.table('outbox')} (name, ready_at_ms, published_at_ms, ${columns}) select named.name, ${store.dialect.nowMs}, coalesce(published_at_ms, ${store.dialect.nowMs}), ${columns} from ${store.table('dead_letter')} as deadLetter join ${named} on named.id = deadLetter.id order by failed_at_ms, deadLetter.id`,
+    sql`insert into ${store.table('outbox')} (name, ready_at_ms, published_at_ms, ${columns})
+      select named.name, ${store.dialect.nowMs}, coalesce(published_at_ms, ${store.dialect.nowMs}), ${columns}
+        from ${store.table('dead_letter')} as deadLetter join ${named} on named.id = deadLetter.id order by failed_at_ms, deadLetter.id`,
   )
 }
 

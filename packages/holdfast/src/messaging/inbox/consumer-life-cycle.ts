@@ -86,7 +86,9 @@ function checkFormerName(
   const current = later.at(-1)?.name
   const isListed = later.some((row) => listed.some((one) => one.topic === topic && one.name === row.name))
   const hasExpired = later.some(({ deployedAgoMs }) => Number(deployedAgoMs) > FORMER_NAME_MS)
-  const problem = `this is a former name of "${current}", so each would get only a part of the events; for a new consumer, choose another name or run "holdfast consumers release ${name}"`
+  const problem =
+    `this is a former name of "${current}", so each would get only a part of the events; for a new consumer, ` +
+    `choose another name or run "holdfast consumers release ${name}"`
   checkArguments(
     `consumer "${name}" of "${topic}"`,
     isListed

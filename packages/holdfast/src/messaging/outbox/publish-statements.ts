@@ -80,7 +80,8 @@ export async function readBacklog(
   const rowsOf = (table: string) =>
     sql`select published_at_ms from ${store.table(table)} where name = ${name}`
   const [row] = await store.read<{ backlog: unknown; oldest_age_ms: unknown }>(
-    sql`select count(*) as backlog, coalesce(${store.dialect.nowMs} - min(published_at_ms), 0) as oldest_age_ms from (${rowsOf('outbox_parked')} union all ${rowsOf('outbox')}) as waiting`,
+    sql`select count(*) as backlog, coalesce(${store.dialect.nowMs} - min(published_at_ms), 0) as oldest_age_ms
+      from (${rowsOf('outbox_parked')} union all ${rowsOf('outbox')}) as waiting`,
   )
   return { backlog: Number(row?.backlog), oldestAgeMs: Math.max(0, Number(row?.oldest_age_ms)) }
 }

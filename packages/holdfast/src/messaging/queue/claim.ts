@@ -44,8 +44,10 @@ export async function claim(tx: Transaction, rows: readonly PendingRow[], lease:
     const list = (name: 'offset' | 'appendedAtMs') => `{${rows.map((row) => row[name])}}`
     const call =
       rows.length === 1
-        ? sql`select ${store.table('queue_claim')}(${groupId}::bigint, ${partition}::integer, ${BigInt(offset)}::bigint, ${BigInt(appendedAtMs)}::bigint, ${scope}::text, ${epoch}::bigint, ${owner}::text, ${serverRun}::integer) as claimed`
-        : sql`select ${store.table('queue_claim_all')}(${groupId}::bigint, ${partition}::integer, ${list('offset')}::text::bigint[], ${list('appendedAtMs')}::text::bigint[], ${scope}::text, ${epoch}::bigint, ${owner}::text, ${serverRun}::integer) as claimed`
+        ? sql`select ${store.table('queue_claim')}(${groupId}::bigint, ${partition}::integer, ${BigInt(offset)}::bigint,
+          ${BigInt(appendedAtMs)}::bigint, ${scope}::text, ${epoch}::bigint, ${owner}::text, ${serverRun}::integer) as claimed`
+        : sql`select ${store.table('queue_claim_all')}(${groupId}::bigint, ${partition}::integer, ${list('offset')}::text::bigint[],
+          ${list('appendedAtMs')}::text::bigint[], ${scope}::text, ${epoch}::bigint, ${owner}::text, ${serverRun}::integer) as claimed`
     return tx.beforeCommit(sendLast, call)
   }
   const claimed = await tx.execute(

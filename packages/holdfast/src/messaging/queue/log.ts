@@ -118,7 +118,8 @@ export async function registerGroup(store: Store, wanted: NewGroup, signal: Abor
   throw new HoldfastError('CONFIG_INVALID', {
     subject: `consumer "${wanted.group}" of "${wanted.topic}"`,
     problems: [
-      `it has ${partitions} partitions in the database, but the option partitions is ${wanted.partitions}; the number cannot change for a consumer, so set the option to ${partitions}`,
+      `it has ${partitions} partitions in the database, but the option partitions is ${wanted.partitions}; ` +
+        `the number cannot change for a consumer, so set the option to ${partitions}`,
     ],
   })
 }
@@ -135,7 +136,8 @@ async function insertGroup(tx: Transaction, { topic, group, from, partitions }: 
   )
   const end = BigInt(head?.next_offset ?? 0)
   const [removed] = await tx.query<{ at: string }>(
-    sql`select cast(removed_at_offset as text) as at from ${store.table('consumer')} where topic = ${topic} and group_name = ${group} and removed_at_offset is not null`,
+    sql`select cast(removed_at_offset as text) as at from ${store.table('consumer')}
+      where topic = ${topic} and group_name = ${group} and removed_at_offset is not null`,
   )
   if (from === 'earliest' || removed !== undefined)
     await tx.execute(

@@ -73,7 +73,8 @@ export async function sweep(
   const oldest = await store.read<AgedRow & { topic: string; is_finished: unknown; has_ended: unknown }>(
     replanned(
       sql`select t.topic, ${dialect.nowMs} - appended_at_ms as age_ms, ${HEADERS},
-          case when ${isRead} and (select max((select 1 from ${table('queue_pending')} where group_id = g.id and partition_no = m.partition_no % g.partitions and log_offset = m.log_offset))
+          case when ${isRead} and (select max((select 1 from ${table('queue_pending')}
+            where group_id = g.id and partition_no = m.partition_no % g.partitions and log_offset = m.log_offset))
             from ${table('queue_group')} as g where g.topic = t.topic) is null then 1 else 0 end as is_finished,
           (select 1 from ${endedMessages(store, sql`t.topic`, sql`m.appended_at_ms`)} limit 1) as has_ended
         from ${firstMessages(store)}`,
@@ -140,7 +141,8 @@ async function removeOld(tx: Transaction, topic: string): Promise<number> {
   )
   if (needed !== undefined && last >= needed)
     await tx.execute(
-      sql`delete from ${table('queue_pending')} where log_offset between ${first} and ${last} and group_id in (select id from ${table('queue_group')} where topic = ${topic})`,
+      sql`delete from ${table('queue_pending')} where log_offset between ${first} and ${last} and group_id in (select id
+        from ${table('queue_group')} where topic = ${topic})`,
     )
   await failpoint('store-queue.sweep.deleted')
   await tx.execute(
@@ -190,7 +192,8 @@ async function firstNeeded(tx: Transaction, topic: string, isInBatch: Sql): Prom
   const { store } = tx
   const [row] = await tx.query<{ partitions: unknown; unread: string; first: string | null }>(
     replanned(
-      sql`select count(*) as partitions, cast(${removedBefore(store, sql`${topic}`)} as text) as unread, cast(min((select min(log_offset) from ${store.table('queue_pending')} where group_id = g.id and partition_no = p.number and ${isInBatch})) as text) as first
+      sql`select count(*) as partitions, cast(${removedBefore(store, sql`${topic}`)} as text) as unread, cast(min((select min(log_offset)
+        from ${store.table('queue_pending')} where group_id = g.id and partition_no = p.number and ${isInBatch})) as text) as first
         from ${groupPartitions(store)} and g.topic = ${topic}`,
     ),
   )

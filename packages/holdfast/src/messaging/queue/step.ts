@@ -94,8 +94,10 @@ async function callStep(store: Store, request: StepRequest, limits: Limits): Pro
   const { outbox, sender, isSearch, isCheck, isFull, head, tail, positions } = request
   const list = (name: Exclude<keyof ReadPosition, 'topic'>) => `{${positions.map((at) => at[name])}}`
   const rows = await store.autocommit(
-    sql`select subscription, moved, is_more, is_lost, due_ms, route, era, end_offset::text, head_place, log_offset, appended_at_ms, published_at_ms, has_random_id, message_id, message_key, payload, headers, bytes
-      from ${store.table('queue_step')}(${outbox}::text, ${addressOf(store, 'messages') + sender}::text, ${store.dialect.nowMs}, ${request.floorMs || null}::bigint,
+    sql`select subscription, moved, is_more, is_lost, due_ms, route, era, end_offset::text, head_place, log_offset, appended_at_ms,
+      published_at_ms, has_random_id, message_id, message_key, payload, headers, bytes
+      from ${store.table('queue_step')}(${outbox}::text, ${addressOf(store, 'messages') + sender}::text,
+        ${store.dialect.nowMs}, ${request.floorMs || null}::bigint,
         ${isSearch}::boolean, ${isCheck}::boolean, ${isFull}::boolean, ${head.offset}::text::bigint, ${head.place}::text,
         ${tail?.topic ?? null}::text, ${tail?.offset ?? null}::bigint, ${tail?.appendedAtMs ?? null}::bigint,
         ${list('groupId')}::text::bigint[], ${list('partition')}::text::integer[], ${positions.map((at) => at.topic)}::text[],
@@ -119,7 +121,8 @@ export function needsStep(
   const own = sql`name = ${outbox} and partition_no = p`
   return sql`${hasGrown} or exists (select from generate_series(0, 15) as p where
     (select true from ${table('outbox')} where ${own} and ${isAboveFloor(store, outbox, sql`p`)} order by sequence limit 1)
-    or (select due_at_ms from ${table('outbox_later')} where ${own}${fromFloor(store, sql`due_at_ms`, floor.ms)} order by due_at_ms limit 1) <= ${dialect.nowMs} + ${WATCH_MS})`
+    or (select due_at_ms from ${table('outbox_later')} where ${own}${fromFloor(store, sql`due_at_ms`, floor.ms)}
+      order by due_at_ms limit 1) <= ${dialect.nowMs} + ${WATCH_MS})`
 }
 
 const POSITION = [
@@ -174,10 +177,13 @@ function readOnSqlite(tx: Transaction, number: number, at: ReadPosition): Promis
   const message = tx.store.table('queue_message')
   // The window reads only the sizes, so that SQLite loads no payload beyond the limit.
   return tx.query<LogRow>(
-    sql`select ${number} as subscription, cast(m.log_offset as text) as log_offset, appended_at_ms, published_at_ms, has_random_id, message_id, message_key, payload, headers, bytes
+    sql`select ${number} as subscription, cast(m.log_offset as text) as log_offset, appended_at_ms, published_at_ms,
+      has_random_id, message_id, message_key, payload, headers, bytes
       from (select log_offset, bytes, sum(bytes) over (order by log_offset) - bytes as bytes_before from (
-        select log_offset, (select octet_length(payload) + coalesce(octet_length(headers), 0) from ${message} where topic = ${at.topic} and log_offset = p.log_offset) as bytes
-        from ${tx.store.table('queue_pending')} as p where group_id = ${at.groupId} and partition_no = ${at.partition} and log_offset > ${at.after} order by log_offset limit ${at.limit})) as found
+        select log_offset, (select octet_length(payload) + coalesce(octet_length(headers), 0) from ${message}
+          where topic = ${at.topic} and log_offset = p.log_offset) as bytes
+        from ${tx.store.table('queue_pending')} as p where group_id = ${at.groupId} and partition_no = ${at.partition} and log_offset > ${at.after}
+          order by log_offset limit ${at.limit})) as found
       cross join ${message} as m where m.topic = ${at.topic} and m.log_offset = found.log_offset and bytes_before < ${READ_BYTES_MAX}`,
   )
 }

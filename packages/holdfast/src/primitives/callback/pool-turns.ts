@@ -119,7 +119,9 @@ export class PoolTurns {
     if (this.#waiting.failures > 0) this.#waiting.succeeded()
     if (this.#waiters.size === 0) return
     this.#alarm = after(this.#store.clock, REPORT_MS, () => {
-      const reason = `no connection has become free for ${REPORT_MS} ms; these callbacks hold ${this.#held} of the ${this.#total} that all background work shares`
+      const reason =
+        `no connection has become free for ${REPORT_MS} ms; ` +
+        `these callbacks hold ${this.#held} of the ${this.#total} that all background work shares`
       const { library } = engineOf(this.#store)
       const pool = library === undefined ? 'the pool' : `the pool of ${library.name}`
       this.#waiting?.failed(new Error(`${reason}; enlarge ${pool}, or shorten the slow callbacks`))

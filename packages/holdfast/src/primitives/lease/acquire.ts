@@ -131,7 +131,8 @@ async function lockExpired(tx: Transaction, { scope, names }: Names, skipLocked:
 async function takeOver(tx: Transaction, { scope, names, owner, ttlMs }: LeaseGrant): Promise<void> {
   const { store } = tx
   await tx.execute(
-    sql`update ${store.table('lease')} set epoch = epoch + 1, owner = ${owner}, heartbeat = null, until_ms = ${store.dialect.nowMs} + ${ttlMs}, ttl_ms = ${ttlMs}
+    sql`update ${store.table('lease')} set epoch = epoch + 1, owner = ${owner}, heartbeat = null,
+      until_ms = ${store.dialect.nowMs} + ${ttlMs}, ttl_ms = ${ttlMs}
       where scope = ${scope} and ${nameIn(store, names)}`,
   )
 }

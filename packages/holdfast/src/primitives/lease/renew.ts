@@ -80,7 +80,8 @@ export function pollLeases(
     HEARTBEAT,
     heartbeats.map(({ id, ttlMs, isNew }) => [id, ttlMs, Number(isNew)]),
   )
-  const insert = sql`insert into ${heartbeat} (id, beat, until_ms, ttl_ms) select given_id, 0, ${nowMs} + given_ttl_ms, given_ttl_ms from ${given} where is_new = 1 returning id, until_ms`
+  const insert = sql`insert into ${heartbeat} (id, beat, until_ms, ttl_ms) select given_id, 0, ${nowMs} + given_ttl_ms, given_ttl_ms
+    from ${given} where is_new = 1 returning id, until_ms`
   const beat = (which: Sql) =>
     sql`update ${heartbeat} set beat = beat + 1, until_ms = ${nowMs} + ttl_ms where ${which} and until_ms > ${nowMs} returning id, until_ms`
   const isOwn = sql`scope = due_scope and owner = due_owner`
@@ -98,7 +99,8 @@ export function pollLeases(
       sql`with ${seen}, inserted as (${insert}), extended as (${beat(sql`ctid = any(array(${places}))`)}),
         beaten as (select * from inserted union all select * from extended),
         renewed as (${renew} from (
-          select scope as due_scope, name as due_name, due_ttl_ms, due_heartbeat from ${table} as l, ${due} where ${isDue(isBeaten)} for no key update of l skip locked
+          select scope as due_scope, name as due_name, due_ttl_ms, due_heartbeat from ${table} as l, ${due}
+            where ${isDue(isBeaten)} for no key update of l skip locked
         ) as locked where scope = due_scope and name = due_name returning scope, name, owner, epoch, ttl_ms, until_ms - ${nowMs} as left_ms, 1 as is_renewed)
         select scope, name, owner, epoch, ttl_ms, left_ms, is_renewed from renewed
         union all ${read(sql`case when ${isBeaten} then 1 else 0 end`, end)} and (scope, name) not in (select scope, name from renewed)

@@ -96,7 +96,8 @@ export async function logConflict(
     dialect.insertSelect(
       tx.store.table('replica_conflict'),
       ['id', 'collection', 'record_key', 'policy', 'sides', 'decision', 'at_ms', 'retention_ms'],
-      sql`select ${id}, ${collection}, ${key}, ${policy}, ${JSON.stringify(sides)}, ${JSON.stringify(decision)}, ${dialect.nowMs}, ${BigInt(retentionMs)} where 1 = 1`,
+      sql`select ${id}, ${collection}, ${key}, ${policy}, ${JSON.stringify(sides)}, ${JSON.stringify(decision)},
+        ${dialect.nowMs}, ${BigInt(retentionMs)} where 1 = 1`,
       { skipExisting: '(id)' },
     ),
   )

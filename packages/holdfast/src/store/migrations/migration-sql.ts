@@ -69,7 +69,8 @@ export function concurrentIndex(
 
 /** Creates the schema and the table of the version. Other migrations then wait until this transaction ends. */
 export function preludeSql(store: Store): string {
-  const create = `create table if not exists ${namesOf(store).table('schema')} (id integer primary key, version integer not null, readable_from integer not null)`
+  const create = `create table if not exists ${namesOf(store).table('schema')} (id integer primary key,
+    version integer not null, readable_from integer not null)`
   return store.dialect.name === 'sqlite'
     ? create
     : block([SERIALIZE, withCitusSettings([...createSchema(store), create])])
@@ -91,7 +92,8 @@ export function versionSql(
       ...(outside?.(names) ?? []).map((step) => step.blocking),
       record,
     ]
-  const limitWait = `perform set_config('lock_timeout', greatest(1, ${LOCK_WAIT_MS} - date_part('epoch', clock_timestamp() - began) * 1000)::integer::text, true)`
+  const limitWait = `perform set_config('lock_timeout',
+    greatest(1, ${LOCK_WAIT_MS} - date_part('epoch', clock_timestamp() - began) * 1000)::integer::text, true)`
   const body = [
     SERIALIZE,
     `if exists (select from ${names.table('schema')} where version >= ${version}) then return; end if`,

@@ -64,7 +64,9 @@ function refuseControl(statement: string): void {
   const [, words] = CONTROL.exec(statement) ?? []
   if (words === undefined) return
   throw new HoldfastError('UNSUPPORTED', {
-    reason: `${words.toUpperCase().replaceAll(/\s+/g, ' ')} is not allowed, because Holdfast begins and commits the transaction; throw an error to roll back, or use tx.transaction for a savepoint`,
+    reason:
+      `${words.toUpperCase().replaceAll(/\s+/g, ' ')} is not allowed, because Holdfast begins and commits the transaction; ` +
+      'throw an error to roll back, or use tx.transaction for a savepoint',
   })
 }
 

@@ -28,7 +28,8 @@ export const sqliteDialect: Dialect = {
     }
     // One JSON parameter holds all rows. This keeps the text constant and avoids SQLite's parameter limit.
     const members = sql.join(columns.map((_, i) => sql.raw(`value ->> ${i}`)))
-    return sql`insert into ${table} (${names}) select ${members} from json_each(${toJsonArray(rows.map((row) => toJsonArray(row.map(member))))}) where true${conflict}`
+    return sql`insert into ${table} (${names}) select ${members}
+      from json_each(${toJsonArray(rows.map((row) => toJsonArray(row.map(member))))}) where true${conflict}`
   },
 
   rowsAs(alias, columns, rows) {

@@ -108,8 +108,14 @@ export function isFull(error: unknown): boolean {
 }
 
 /** SQLite has one code for most errors. These texts name only tables, columns and functions, and quote no value. */
-const NAMES_ONLY =
-  /^(?:no such \w+: [^"]+$|ambiguous column name|table \S+ has |\d+ values for|\w+ \S+ already exists|duplicate column name|wrong number of arguments|datatype mismatch|incomplete input|near "[^\d']+": syntax error)/
+const NAMES_ONLY = new RegExp(
+  [
+    /^(?:no such \w+: [^"]+$|ambiguous column name|table \S+ has |\d+ values for|\w+ \S+ already exists)/,
+    /^(?:duplicate column name|wrong number of arguments|datatype mismatch|incomplete input|near "[^\d']+": syntax error)/,
+  ]
+    .map(({ source }) => source)
+    .join('|'),
+)
 
 export function translateSqliteError(error: unknown): unknown {
   if (isHoldfastError(error)) return error

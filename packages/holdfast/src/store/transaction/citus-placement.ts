@@ -21,8 +21,10 @@ export const NO_ANCHORS = "to_regclass('holdfast_citus.anchor') is null"
 /** Returns one row, whose `problem` is null if the store is safe on this Citus. */
 export function placementProblemSql(store: Store): string {
   return `select is_distributed, case
-    when is_distributed then 'Citus manages Holdfast''s tables, which breaks their guarantees: make them local with citus_schema_undistribute or undistribute_table'
-    when ${NO_ANCHORS} or exists (select from ${unanchored(store)}) then 'Citus was installed after Holdfast''s tables, so they would not commit with distributed tables: run "holdfast migrate"'
+    when is_distributed
+      then 'Citus manages Holdfast''s tables, which breaks their guarantees: make them local with citus_schema_undistribute or undistribute_table'
+    when ${NO_ANCHORS} or exists (select from ${unanchored(store)})
+      then 'Citus was installed after Holdfast''s tables, so they would not commit with distributed tables: run "holdfast migrate"'
     end as problem
     from (select exists (select from ${tablesOf(store)} 
       and (c.oid in (select logicalrelid from pg_dist_partition) or c.relnamespace in (select schemaid from pg_dist_schema))) as is_distributed) placement`

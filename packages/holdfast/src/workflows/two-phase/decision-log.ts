@@ -89,7 +89,8 @@ const COLUMNS = [
  */
 function decisionRow(store: Store, decision: Decision, row: NewDecision, begunAtMs: Sql, atMs: Sql): Sql {
   const { id, log, databases, decidedBy } = row
-  return sql`select ${id}, ${log}, ${decision}, ${JSON.stringify(databases)}, ${decidedBy}, ${begunAtMs}, ${atMs}, ${store.dialect.xid}, ${BigInt(Math.ceil(Math.min(row.retentionMs, FOREVER_MS)))}
+  return sql`select ${id}, ${log}, ${decision}, ${JSON.stringify(databases)}, ${decidedBy}, ${begunAtMs}, ${atMs},
+    ${store.dialect.xid}, ${BigInt(Math.ceil(Math.min(row.retentionMs, FOREVER_MS)))}
     from (select ${store.dialect.forceDurableCommit} as durable) as setting where coalesce(setting.durable, 'on') <> ''`
 }
 

@@ -278,7 +278,9 @@ class RecoveryPass {
       return true
     } catch (cause) {
       const isForeign = isHoldfastError(cause, 'STATEMENT_FAILED') && cause.details.sqlState === '42501'
-      const problem = `participant "${participant}": the role "${owner}" has prepared this branch; run "holdfast two-phase recover" as that role or as a superuser`
+      const problem =
+        `participant "${participant}": the role "${owner}" has prepared this branch; ` +
+        `run "holdfast two-phase recover" as that role or as a superuser`
       const error = isForeign
         ? new HoldfastError('TWO_PHASE_SETUP', { problems: [problem] }, { cause })
         : cause
@@ -289,7 +291,9 @@ class RecoveryPass {
 }
 
 function otherDatabase(participant: string): Error {
-  const problem = `participant "${participant}" is not the database in which this branch was prepared; recover with the former database, or close the decision with "holdfast two-phase forget"`
+  const problem =
+    `participant "${participant}" is not the database in which this branch was prepared; ` +
+    `recover with the former database, or close the decision with "holdfast two-phase forget"`
   return new HoldfastError('TWO_PHASE_SETUP', { problems: [problem] })
 }
 

@@ -43,7 +43,8 @@ export function fillDeadLetters(store: Store, count: number): Promise<number> {
     store,
     count,
     'dead_letter (id, source, attempts, failed_at_ms, message_id, topic, payload, reason, cause)',
-    `'d' || i, 'inbox/g' || (i % 2), 1, 1000 + i / 7, 'm', 'paid', '"<' || i || '>"', case when i = 1 then 'rare' else 'common' end, case when i = 1 then 'rare' else 'common' end`,
+    `'d' || i, 'inbox/g' || (i % 2), 1, 1000 + i / 7, 'm', 'paid', '"<' || i || '>"', case when i = 1 then 'rare' else 'common' end, ` +
+      `case when i = 1 then 'rare' else 'common' end`,
   )
 }
 

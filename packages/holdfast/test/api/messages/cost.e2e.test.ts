@@ -51,7 +51,8 @@ it('needs two round trips for a handler with one statement, and scans no table a
   )
   await hf.close()
   const reader = openShop(shop.url).hf
-  const read = `select sum(seq_tup_read)::int as scanned, sum(n_tup_del)::int as deleted from pg_stat_user_tables where relname in ('holdfast_queue_pending', 'holdfast_outbox')`
+  const read = `select sum(seq_tup_read)::int as scanned, sum(n_tup_del)::int as deleted from pg_stat_user_tables
+    where relname in ('holdfast_queue_pending', 'holdfast_outbox')`
   const stats = await until(async () =>
     (await reader.transaction((tx) => tx.query(read))).find(({ deleted }) => deleted === 1_040),
   )

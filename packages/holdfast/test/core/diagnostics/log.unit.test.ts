@@ -94,7 +94,8 @@ describe('toLog', () => {
     consoleLog.info('started')
     expect(warn.mock.calls).toEqual([
       [
-        'holdfast: could not read the outbox; retrying (outbox=default, epoch="3"): PostgreSQL could not be reached: connect ECONNREFUSED 127.0.0.1:5432. Check the server, then retry. Background parts retry automatically.',
+        'holdfast: could not read the outbox; retrying (outbox=default, epoch="3"): PostgreSQL could not be reached: ' +
+          'connect ECONNREFUSED 127.0.0.1:5432. Check the server, then retry. Background parts retry automatically.',
       ],
     ])
     expect(info).not.toHaveBeenCalled()

@@ -336,7 +336,8 @@ describe.each(variants)('$version $name on $driver with $options', (setup) => {
     await expect.poll(async () => (await worker.drain()) && on.marks()).toEqual(expected)
     if (isSqlite) return
     const together = await on.read(
-      `select name from marks where xmin::text in (select xmin::text from ${table('idempotency_record')} union select xmin::text from ${table('saga_call')}) order by name`,
+      `select name from marks where xmin::text in (select xmin::text from ${table('idempotency_record')}
+        union select xmin::text from ${table('saga_call')}) order by name`,
     )
     // The row of the compensation has replaced that of "later do".
     expect(together.map((row) => row.name)).toEqual(

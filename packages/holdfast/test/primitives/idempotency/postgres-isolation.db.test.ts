@@ -91,7 +91,8 @@ describe('idempotency records under a lease on PostgreSQL', () => {
           async () =>
             (
               await database.pool.query(
-                "select 1 from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock' and query like 'insert into%idempotency_record%'",
+                "select 1 from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock' and query like 'insert " +
+                  "into%idempotency_record%'",
               )
             ).rowCount,
           { what: 'the idempotency record to wait for the lease row' },

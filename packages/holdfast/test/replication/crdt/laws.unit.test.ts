@@ -137,7 +137,11 @@ describe('the merge law checker finds', () => {
     ],
     [
       'an average',
-      { kind: mergeable({ kind: 'average', empty: 0, merge: (a: number, b: number) => (a + b) / 2 }), operations: fc.nat({ max: 5 }), apply: (_: number, __: string, op: number) => op } as never, // biome-ignore format: one case
+      {
+        kind: mergeable({ kind: 'average', empty: 0, merge: (a: number, b: number) => (a + b) / 2 }),
+        operations: fc.nat({ max: 5 }),
+        apply: (_: number, __: string, op: number) => op,
+      } as never,
       /law "(identity|inflation|associative)/,
     ],
     [

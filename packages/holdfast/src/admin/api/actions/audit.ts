@@ -41,7 +41,8 @@ export async function openEntry(
   const id = randomUUID()
   await store.execute(
     sql`insert into ${store.table('audit')} (id, at_ms, actor, action_name, target, state, totals, results, selection, sent)
-      values (${id}, ${store.dialect.nowMs}, ${actor}, ${action}, ${JSON.stringify(filter)}, 'planned', ${JSON.stringify(NONE)}, '[]', ${selection}, ${value === undefined ? null : encodeSagaValue('the value', value)})`,
+      values (${id}, ${store.dialect.nowMs}, ${actor}, ${action}, ${JSON.stringify(filter)}, 'planned', ${JSON.stringify(NONE)}, '[]',
+        ${selection}, ${value === undefined ? null : encodeSagaValue('the value', value)})`,
   )
   return id
 }
@@ -106,7 +107,8 @@ function writeResults(
           ? sql`state = 'done', selection = null, progress = null`
           : sql`state = 'running'`
       await tx.execute(
-        sql`update ${table('audit')} set ${state}, at_ms = ${dialect.nowMs}, totals = ${JSON.stringify(totals)}, results = ${JSON.stringify(kept)} where id = ${id}`,
+        sql`update ${table('audit')} set ${state}, at_ms = ${dialect.nowMs}, totals = ${JSON.stringify(totals)}, results = ${JSON.stringify(kept)}
+          where id = ${id}`,
       )
       return totals
     },

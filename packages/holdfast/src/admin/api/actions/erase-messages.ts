@@ -67,7 +67,8 @@ export async function eraseMessages(tx: Transaction, messages: readonly StoredMe
     const offsets = finished.flatMap((one) => (one.topic === topic ? BigInt(one.place) : []))
     await lockTopic(tx, topic) // no new group copies the messages now
     const count = await tx.execute(
-      sql`delete from ${table('queue_message')} as m where topic = ${topic} and ${dialect.isOneOf(sql`log_offset`, 'bigint', offsets)} and not ${isUnfinished(tx.store)}`,
+      sql`delete from ${table('queue_message')} as m
+        where topic = ${topic} and ${dialect.isOneOf(sql`log_offset`, 'bigint', offsets)} and not ${isUnfinished(tx.store)}`,
     )
     await lockTopic(tx, topic, count)
     deleted += count

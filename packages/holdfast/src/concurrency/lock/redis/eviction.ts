@@ -13,7 +13,8 @@ export async function warnIfEvicting(client: RedisLike, key: string, log: Log): 
     const policy = /^maxmemory_policy:(\S+)/m.exec(info)?.[1] ?? 'noeviction'
     if (policy === 'noeviction' || /^maxmemory:0\s/m.test(info)) return
     log.warn(
-      `Redis evicts keys when its memory is full (maxmemory-policy ${policy}), and an evicted lock gets a second holder; use a server with maxmemory-policy noeviction`,
+      `Redis evicts keys when its memory is full (maxmemory-policy ${policy}), and an evicted lock gets a second holder; ` +
+        'use a server with maxmemory-policy noeviction',
     )
   } catch (error) {
     log.debug('could not read the eviction policy of Redis', { error })

@@ -317,7 +317,8 @@ function updateParkedSql(store: Store, { name }: PartitionName, placements: read
   const rows = placements.map(({ row }) => row)
   return replanned(
     sql`update ${store.table('outbox_parked')}
-      set (key_queue, attempts, error) = (select given.key_queue, given.attempts, given.error from ${placementRows(store, placements)} where given.id = sequence)
+      set (key_queue, attempts, error) = (select given.key_queue, given.attempts, given.error
+        from ${placementRows(store, placements)} where given.id = sequence)
       where ${matchesSequences(store, name, rows)}`,
   )
 }

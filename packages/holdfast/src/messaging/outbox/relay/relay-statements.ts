@@ -110,7 +110,8 @@ export function readReady(store: Store, request: ReadRequest): Sql {
   const except = exclusions(store, request.except)
   const keyQueue = sql`select 1 from ${store.table('outbox_key_queue')} as l where l.key_queue = ${KEY_QUEUE_PREFIX} || message_key and l.name = ${name}`
   // The EXISTS check runs only once. It saves one lookup per row if no messages are parked.
-  const columns = sql`${identityColumns(store)}, ${READ_COLUMNS}, case when exists (select 1 from ${store.table('outbox_key_queue')}) then (${keyQueue}) end as is_behind`
+  const columns = sql`${identityColumns(store)}, ${READ_COLUMNS}, case when exists (select 1
+    from ${store.table('outbox_key_queue')}) then (${keyQueue}) end as is_behind`
   if (!dialect.lateral) {
     const among = dialect.isOneOf(sql.ident('partition_no'), 'integer', partitions)
     return sql`select ${columns} ${from} where name = ${name} and ${among}${except} order by sequence limit ${limit}`
@@ -118,7 +119,9 @@ export function readReady(store: Store, request: ReadRequest): Sql {
   // LATERAL makes one index lookup per partition and stops at the limit. The outer query has no ORDER BY, so
   // the rows are returned partition by partition.
   return replanned(
-    sql`select ready.* from ${served(store, partitions)} cross join lateral (select ${columns} ${from} where name = ${name} and partition_no = served.id and ${isAboveFloor(store, name, sql`served.id`)}${except} order by name, partition_no, sequence limit ${limit}) as ready limit ${limit}`,
+    sql`select ready.* from ${served(store, partitions)} cross join lateral (select ${columns} ${from}
+      where name = ${name} and partition_no = served.id and ${isAboveFloor(store, name, sql`served.id`)}${except}
+        order by name, partition_no, sequence limit ${limit}) as ready limit ${limit}`,
   )
 }
 
@@ -181,7 +184,8 @@ export function readDueTimes(
   floorMs: number,
 ): Sql {
   const first = (table: string, order = sql`asc`, fromMs = 0): Sql =>
-    sql`(select due_at_ms from ${store.table(table)} where partition_no = served.id and name = ${name}${fromFloor(store, sql`due_at_ms`, fromMs)} order by due_at_ms ${order} limit 1) - ${store.dialect.nowMs}`
+    sql`(select due_at_ms from ${store.table(table)} where partition_no = served.id and name = ${name}${fromFloor(store, sql`due_at_ms`, fromMs)}
+      order by due_at_ms ${order} limit 1) - ${store.dialect.nowMs}`
   return replanned(
     sql`select served.id as partition_no, ${first('outbox_later', sql`asc`, floorMs)} as delayed_ms, ${first('outbox_key_queue')} as parked_ms,
       ${first('outbox_key_queue', sql`desc`)} as parked_max_ms from ${served(store, partitions)}`,

@@ -79,7 +79,10 @@ function remedyFor({ transport }: ParsedThriftTarget): string {
     transport === 'framed'
       ? 'remove ?transport=framed from the address if the server uses the buffered transport'
       : 'add ?transport=framed to the address if the server uses the framed transport'
-  return `. If every call fails like this, ${change}. The server must use the binary protocol. With TLS it needs thrifts://, and with a multiplexed processor ?service=NAME`
+  return (
+    `. If every call fails like this, ${change}. The server must use the binary protocol. With TLS it needs thrifts://, ` +
+    'and with a multiplexed processor ?service=NAME'
+  )
 }
 
 const UNREACHABLE_CODES: ReadonlySet<string> = new Set([

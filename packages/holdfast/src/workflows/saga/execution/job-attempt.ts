@@ -110,7 +110,9 @@ class JobTransactions {
       !this.#isClosed || `the attempt has ended before "${name}" began; await each transaction`,
     )
     if (this.#names.has(name)) {
-      const problem = `this attempt has already used the name "${name}", and a name commits only once per job; give each transaction its own name, such as "mail 17"`
+      const problem =
+        `this attempt has already used the name "${name}", and a name commits only once per job; ` +
+        `give each transaction its own name, such as "mail 17"`
       this.misuse = new HoldfastError('CONFIG_INVALID', { subject, problems: [problem] })
       throw this.misuse
     }

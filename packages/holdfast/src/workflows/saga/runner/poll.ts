@@ -66,7 +66,8 @@ export async function pollKinds(store: Store, poll: Poll): Promise<PollResult> {
   const due = sql`select crashes from ${table('saga')} where name = found.kind and ${inIndex('poll')}
     and poll_at_ms between found.due_at_ms and now_ms order by poll_at_ms ${hiddenLimit(poll.maxCount)}`
   const ofDue = (aggregate: Sql) =>
-    sql`case when due_at_ms <= now_ms and is_paused = 0 then (select ${aggregate} from (select * from (${due}) as heads ${constantLimit(COUNT_MAX)}) as counted) end`
+    sql`case when due_at_ms <= now_ms and is_paused = 0
+      then (select ${aggregate} from (select * from (${due}) as heads ${constantLimit(COUNT_MAX)}) as counted) end`
   const rows = await store.read<PollRow>(
     sql`with fleet as materialized (select ${dialect.nowMs} as now_ms,
         (select count(*) from ${table('lease')} as l where scope = ${RUNNERS} and until_ms > 0 and l.name <> ${poll.owner}

@@ -9,7 +9,8 @@ begin
 perform set_config('citus.' || key, value, true)
   from json_each_text('{"enable_ddl_propagation":"off","enable_schema_based_sharding":"off","use_citus_managed_tables":"off"}')
   where former_settings ->> key is not null;
-create table if not exists "holdfast_schema" (id integer primary key, version integer not null, readable_from integer not null);
+create table if not exists "holdfast_schema" (id integer primary key,
+    version integer not null, readable_from integer not null);
 perform set_config('citus.' || key, value, true) from json_each_text(former_settings) where value is not null;
 end;
 end $holdfast$;
@@ -28,7 +29,8 @@ begin
 perform set_config('citus.' || key, value, true)
   from json_each_text('{"enable_ddl_propagation":"off","enable_schema_based_sharding":"off","use_citus_managed_tables":"off"}')
   where former_settings ->> key is not null;
-perform set_config('lock_timeout', greatest(1, 900 - date_part('epoch', clock_timestamp() - began) * 1000)::integer::text, true);
+perform set_config('lock_timeout',
+    greatest(1, 900 - date_part('epoch', clock_timestamp() - began) * 1000)::integer::text, true);
 create table "holdfast_lease" (
   scope text not null,
   name text not null,
@@ -1015,10 +1017,12 @@ end $holdfast$ $holdfast_$;
 begin
 if not (to_regclass('pg_catalog.pg_dist_partition') is not null) then return; end if;
 if exists (select from (select is_distributed, case
-    when is_distributed then 'Citus manages Holdfast''s tables, which breaks their guarantees: make them local with citus_schema_undistribute or undistribute_table'
+    when is_distributed
+      then 'Citus manages Holdfast''s tables, which breaks their guarantees: make them local with citus_schema_undistribute or undistribute_table'
     when to_regclass('holdfast_citus.anchor') is null or exists (select from pg_class c where c.relkind = 'r' and starts_with(c.relname, 'holdfast_')
     and c.relnamespace = (select relnamespace from pg_class where oid = to_regclass('"holdfast_schema"')) and c.relname <> 'holdfast_two_phase_receipt'
-    and not exists (select from pg_trigger where tgrelid = c.oid and tgname = 'holdfast_anchor')) then 'Citus was installed after Holdfast''s tables, so they would not commit with distributed tables: run "holdfast migrate"'
+    and not exists (select from pg_trigger where tgrelid = c.oid and tgname = 'holdfast_anchor'))
+      then 'Citus was installed after Holdfast''s tables, so they would not commit with distributed tables: run "holdfast migrate"'
     end as problem
     from (select exists (select from pg_class c where c.relkind = 'r' and starts_with(c.relname, 'holdfast_')
     and c.relnamespace = (select relnamespace from pg_class where oid = to_regclass('"holdfast_schema"')) 

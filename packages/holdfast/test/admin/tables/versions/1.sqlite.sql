@@ -1,4 +1,5 @@
-create table if not exists "holdfast_schema" (id integer primary key, version integer not null, readable_from integer not null);
+create table if not exists "holdfast_schema" (id integer primary key,
+    version integer not null, readable_from integer not null);
 --> statement-breakpoint
 create table if not exists "holdfast_lease" (
   scope text not null,
