@@ -65,7 +65,8 @@ const testFilesIn = (folder: string): string[] =>
     if (entry.isDirectory()) return entry.name === 'node_modules' ? [] : testFilesIn(path)
     return path.endsWith('.test.ts') ? path : []
   })
-const slowFiles = () => ['test', 'packages/holdfast/test', 'packages/devtools/test'].flatMap(testFilesIn).filter(isSlow)
+const slowFiles = () =>
+  ['test', 'packages/holdfast/test', 'packages/devtools/test'].flatMap(testFilesIn).filter(isSlow)
 const omitted = [...defaultExclude, ...(process.env.HOLDFAST_TEST_SHORT ? slowFiles() : [])]
 const exclude = [...omitted, 'test/python/**', `${KAFKA}/**`]
 

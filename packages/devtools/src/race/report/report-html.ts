@@ -114,7 +114,8 @@ function findingHtml(report: RaceReport, finding: RaceFinding): string {
   const { tasks } = report
   const decision = decisionText(finding)
   return `<p class="headline">${escapeText(headline(finding, tasks))}.</p>
-${decision === undefined ? '' : `<p>${escapeText(decision)}.</p>\n`}${changes(finding)}<div class="scroll"><table class="steps" style="--tasks: ${tasks.length}">
+${decision === undefined ? '' : `<p>${escapeText(decision)}.</p>\n`}${changes(finding)}
+<div class="scroll"><table class="steps" style="--tasks: ${tasks.length}">
 <tr><th></th>${tasks.map((task) => `<th>${escapeText(task)}</th>`).join('')}</tr>
 ${lanes(tasks, finding)}</table></div>
 ${deadlock(finding)}<p><b>Remedy:</b> ${escapeText(finding.remedy)}.</p>
