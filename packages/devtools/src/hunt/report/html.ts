@@ -62,8 +62,8 @@ function badge(standing: Standing): string {
 
 function link(finding: HuntFinding, standing: Standing): string {
   return (
-    `<a href="#${finding.id}">${badge(standing)}<b>${escaped(pairText(finding))}</b><span ` +
-    `class="muted">${escaped(cut(summaryOf(finding), 120))}</span></a>`
+    `<a href="#${finding.id}">${badge(standing)}<b>${escaped(pairText(finding))}</b>` +
+    `<span class="muted">${escaped(cut(summaryOf(finding), 120))}</span></a>`
   )
 }
 

@@ -150,8 +150,8 @@ export class ForkedTests {
   notReady(): string {
     const [key] = this.#missing
     return (
-      `the second run of the command ${key === undefined ? 'has ended' : `did not reach the call ${key}`}; its output ends with: ` +
-      `${this.#launched?.output()}`
+      `the second run of the command ${key === undefined ? 'has ended' : `did not reach the call ${key}`}; ` +
+      `its output ends with: ${this.#launched?.output()}`
     )
   }
 

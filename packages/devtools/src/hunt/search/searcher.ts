@@ -353,8 +353,8 @@ export class Searcher {
       return {
         kind: 'doubtful',
         reason:
-          `both claim one key in the cache ${cache}, of which each process has its own copy. If that is not a lock, they race: ` +
-          `${headline(finding, report.tasks)}`,
+          `both claim one key in the cache ${cache}, of which each process has its own copy. ` +
+          `If that is not a lock, they race: ${headline(finding, report.tasks)}`,
         remedy: 'run the tests with a cache server, and pass --allow HOST:PORT',
       }
     // A search without a race proves little if a token has expired in the meantime, for example.

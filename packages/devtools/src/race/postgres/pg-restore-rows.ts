@@ -111,8 +111,8 @@ export class PgRowRestorer {
       throw new HoldfastError('CONFIG_INVALID', {
         subject: 'race',
         problems: [
-          'the race has no setup, and the database user is not allowed to restore the rows of ' +
-            `${tables.map(({ name }) => name).join(', ')}: add a setup, connect as a superuser, or run "grant set on parameter session_replication_role"`,
+          `the race has no setup, and the database user is not allowed to restore the rows of ${tables.map(({ name }) => name).join(', ')}: ` +
+            'add a setup, connect as a superuser, or run "grant set on parameter session_replication_role"',
         ],
       })
     }

@@ -310,8 +310,8 @@ export class ScheduleRunner {
       throw new HoldfastError('RACE_SCHEDULE_DIVERGED', {
         step: 0,
         reason:
-          `race "${this.#race.name}": the serial order ${order.map((index) => this.#names[index]).join(', then ')} has a ` +
-          `different outcome than before: ${unexplained}. Some state outlives setup, such as an in-memory cache`,
+          `race "${this.#race.name}": the serial order ${order.map((index) => this.#names[index]).join(', then ')} ` +
+          `has a different outcome than before: ${unexplained}. Some state outlives setup, such as an in-memory cache`,
       })
     }
     return changed

@@ -18,8 +18,8 @@ export function pageReply(status: number, acceptEncoding = ''): StudioReply {
 }
 
 const ICON =
-  "<svg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 16 16'><rect width='16' height='16' rx='4' fill='#4f56d3'/><path d='M5 4v8M11 " +
-  "4v8M5 8h6' stroke='#fff' stroke-width='2'/></svg>"
+  "<svg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 16 16'><rect width='16' height='16' rx='4' fill='#4f56d3'/>" +
+  "<path d='M5 4v8M11 4v8M5 8h6' stroke='#fff' stroke-width='2'/></svg>"
 
 function buildPage() {
   const [script, style] = readBundle()

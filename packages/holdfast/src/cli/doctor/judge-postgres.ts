@@ -116,8 +116,8 @@ function idleInTransaction({ settings }: PostgresFacts, { leaseMs }: PoolPlan): 
   return warning(
     'idle-in-transaction',
     found,
-    'Holdfast limits the transactions that it begins, but a process that freezes inside one that your library has begun keeps its row ' +
-      `locks. Set the timeout to the lease duration: alter role … set idle_in_transaction_session_timeout = '${leaseMs}ms'`,
+    'Holdfast limits the transactions that it begins, but a process that freezes inside one that your library has begun keeps its row locks. ' +
+      `Set the timeout to the lease duration: alter role … set idle_in_transaction_session_timeout = '${leaseMs}ms'`,
   )
 }
 

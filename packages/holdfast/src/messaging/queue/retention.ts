@@ -141,8 +141,8 @@ async function removeOld(tx: Transaction, topic: string): Promise<number> {
   )
   if (needed !== undefined && last >= needed)
     await tx.execute(
-      sql`delete from ${table('queue_pending')} where log_offset between ${first} and ${last} and group_id in (select id
-        from ${table('queue_group')} where topic = ${topic})`,
+      sql`delete from ${table('queue_pending')} where log_offset between ${first} and ${last}
+        and group_id in (select id from ${table('queue_group')} where topic = ${topic})`,
     )
   await failpoint('store-queue.sweep.deleted')
   await tx.execute(
@@ -192,8 +192,9 @@ async function firstNeeded(tx: Transaction, topic: string, isInBatch: Sql): Prom
   const { store } = tx
   const [row] = await tx.query<{ partitions: unknown; unread: string; first: string | null }>(
     replanned(
-      sql`select count(*) as partitions, cast(${removedBefore(store, sql`${topic}`)} as text) as unread, cast(min((select min(log_offset)
-        from ${store.table('queue_pending')} where group_id = g.id and partition_no = p.number and ${isInBatch})) as text) as first
+      sql`select count(*) as partitions, cast(${removedBefore(store, sql`${topic}`)} as text) as unread,
+          cast(min((select min(log_offset) from ${store.table('queue_pending')}
+            where group_id = g.id and partition_no = p.number and ${isInBatch})) as text) as first
         from ${groupPartitions(store)} and g.topic = ${topic}`,
     ),
   )

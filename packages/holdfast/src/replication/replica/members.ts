@@ -231,9 +231,8 @@ export async function readStoreNow(store: Store): Promise<number> {
 
 /**
  * Returns whether a write must be published, and `countFloor`: a lower bound for this replica's next write
- * count, so that no count is used twice. The bound is at least the highest pruned count.
- * It is also at least the current time in microseconds, because a failover or
- * restore may have lost the latest counts.
+ * count, so that no count is used twice. The bound is at least the highest pruned count. It is also at least
+ * the current time in microseconds, because a failover or restore may have lost the latest counts.
  */
 export async function readWriteState(
   tx: Transaction,

@@ -92,8 +92,8 @@ export async function findOldSnapshot({ store }: BoundedReader) {
     level: 'warning' as const,
     subject: `session ${pid}`,
     found:
-      `session ${pid} (${name || 'an unnamed application'}) has kept a snapshot ` +
-      `open${age_ms === null ? '' : ` for ${printAge(age_ms)}`}, and one of Holdfast's tables has ${dead} dead rows`,
+      `session ${pid} (${name || 'an unnamed application'}) has kept a snapshot open${age_ms === null ? '' : ` for ${printAge(age_ms)}`}, ` +
+      `and one of Holdfast's tables has ${dead} dead rows`,
     advice: `let a backup finish; end a forgotten session with "select pg_terminate_backend(${pid})"`,
   }))
 }

@@ -7,8 +7,8 @@ import { allOf, type BoundedReader, numberOrNull } from '../paging/reader.ts'
 import { type PageRequest, type PositionedRow, readPage, type Scan } from '../paging/scan.ts'
 
 /** The columns of a `SummaryRow`, without `id`. */
-export const SUMMARY = sql`source, topic, message_key, message_id, cause,
-  coalesce(error, reason) as error, attempts, failed_at_ms, retry_requested, is_overtaken`
+export const SUMMARY = sql`source, topic, message_key, message_id, cause, coalesce(error, reason) as error,
+  attempts, failed_at_ms, retry_requested, is_overtaken`
 
 export interface SummaryRow
   extends Record<'id' | 'source' | 'topic' | 'message_id' | 'cause' | 'error', string>,

@@ -49,9 +49,8 @@ const LIST_CONCURRENCY = 100
  * at which the key was created is the fencing token.
  *
  * With three nodes, holders keep their locks if one node is killed, frozen or cut off. During a network
- * partition, they keep working on the
- * majority side. Wall clocks do not affect leases or tokens. `ttlMs` is rounded up to whole seconds and must
- * be at least two seconds.
+ * partition, they keep working on the majority side. Wall clocks do not affect leases or tokens. `ttlMs` is
+ * rounded up to whole seconds and must be at least two seconds.
  * @example
  * ```ts
  * import { Etcd3 } from 'etcd3'

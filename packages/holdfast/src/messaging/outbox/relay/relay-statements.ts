@@ -110,8 +110,8 @@ export function readReady(store: Store, request: ReadRequest): Sql {
   const except = exclusions(store, request.except)
   const keyQueue = sql`select 1 from ${store.table('outbox_key_queue')} as l where l.key_queue = ${KEY_QUEUE_PREFIX} || message_key and l.name = ${name}`
   // The EXISTS check runs only once. It saves one lookup per row if no messages are parked.
-  const columns = sql`${identityColumns(store)}, ${READ_COLUMNS}, case when exists (select 1
-    from ${store.table('outbox_key_queue')}) then (${keyQueue}) end as is_behind`
+  const columns = sql`${identityColumns(store)}, ${READ_COLUMNS},
+    case when exists (select 1 from ${store.table('outbox_key_queue')}) then (${keyQueue}) end as is_behind`
   if (!dialect.lateral) {
     const among = dialect.isOneOf(sql.ident('partition_no'), 'integer', partitions)
     return sql`select ${columns} ${from} where name = ${name} and ${among}${except} order by sequence limit ${limit}`
