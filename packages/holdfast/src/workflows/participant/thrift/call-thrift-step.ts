@@ -60,7 +60,7 @@ export async function callThriftStep<Result = unknown>(
 ): Promise<StepOutcome<Result>> {
   const resolved = resolveOptions('callThriftStep', Options, options)
   const inputJson = encodeJson(`input of ${describeStepCall(resolved)}`, resolved.input, 100_000_000)
-  const answer = await sendDistinct('callThriftStep', { url: url, call: resolved, inputJson }, () =>
+  const answer = await sendDistinct('callThriftStep', { url, call: resolved, inputJson }, () =>
     sendThriftStep(url, inputJson, resolved),
   )
   return decodeAnswer(resolved, answer, options.schema)
