@@ -370,7 +370,7 @@ begin
   end if;
   return 1;
 end $$;
-CREATE FUNCTION holdfast.holdfast_saga_lock_limits(saga_name text, lock_id bigint) RETURNS text[]
+CREATE FUNCTION holdfast.holdfast_saga_lock_limits(saga_name text, lock_id bigint, seen_held text[]) RETURNS text[]
     LANGUAGE plpgsql
     AS $$
 declare
@@ -388,7 +388,7 @@ begin
     select coalesce(saga_key, '') from "holdfast"."holdfast_saga" where state = 'running' and name = saga_name
     union all select coalesce(saga_key, '') from "holdfast"."holdfast_saga" where held_epoch is not null and phase <> 'forward' and name = saga_name
   );
-  if (select saga_key is not null from "holdfast"."holdfast_saga" where name = saga_name and poll_at_ms = 0 and poll_at_ms is not null and urgency >= 0 limit 1) then
+  if (select count(poll_at_ms) > 0 from "holdfast"."holdfast_saga" where id = any(seen_held)) then
     return null;
   end if;
   return keys;
@@ -896,238 +896,238 @@ INSERT INTO holdfast.holdfast_consumer VALUES
 	('tickets', 'kitchen', 'kitchen', 0, NULL, NULL),
 	('replies', 'sagas', 'sagas', 0, NULL, NULL);
 INSERT INTO holdfast.holdfast_dead_letter VALUES
-	('c4d403fa-1947-45fd-8fe9-ede1bd6f0f59', 'inbox/billing', 7, 1, 0, NULL, 0, 1798583097689, 1798583097360, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+	('026e65c1-64f5-4181-bbd0-08bb6c852875', 'inbox/billing', 7, 1, 0, NULL, 0, 1798584193460, 1798584192869, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 INSERT INTO holdfast.holdfast_fence VALUES
-	('import', 1798583097897000, 'host:2412:8:4ca5365a-2c88/1');
+	('import', 1798584193944000, 'host:25483:8:4ed03acf-28aa/1');
 INSERT INTO holdfast.holdfast_heartbeat VALUES
-	('f82877c5-2faa-47e9-a03f-4d332bc1287b', 1, 1798583107082, 10000),
-	('b5e2092f-dbc4-4620-abc2-ad2dcf2cfeee', 3, 1798583107463, 10000),
-	('1f110beb-8cdd-4d7e-a8d5-5cbf3ddf0fab', 2, 1798583107923, 10000);
+	('3fb8a90c-26e3-446b-8b98-004933fa23e3', 1, 1798584202429, 10000),
+	('34b95aee-1ec7-4222-a239-2e6d57a851f1', 4, 1798584203113, 10000),
+	('f7af838f-6a6d-4abc-92b2-08053d6e9b03', 4, 1798584204008, 10000);
 INSERT INTO holdfast.holdfast_history VALUES
-	(1798583040000, '', 4, 5, 350),
-	(1798583040000, 'inbox/billing/orders', 1, 2, 350),
-	(1798583040000, 'inbox/kitchen/tickets', 2, 0, 0),
-	(1798583040000, 'inbox/mail/orders', 0, 0, 350),
-	(1798583040000, 'saga/checkout', 1, 3, 0);
+	(1798584180000, '', 4, 5, 659),
+	(1798584180000, 'inbox/billing/orders', 1, 2, 659),
+	(1798584180000, 'inbox/kitchen/tickets', 2, 0, 0),
+	(1798584180000, 'inbox/mail/orders', 0, 0, 659),
+	(1798584180000, 'saga/checkout', 1, 3, 0);
 INSERT INTO holdfast.holdfast_id_counter VALUES
 	('ids', 1, 4096);
 INSERT INTO holdfast.holdfast_idempotency_record VALUES
-	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798583097348, 315360000000),
-	('inbox/billing', 'handled', 'orders', 1, NULL, 1798583097680, 315360000000),
-	('inbox/billing', 'dead', 'orders', 1, NULL, 1798583097687, 315360000000),
-	('inbox/kitchen', 'cancelled~28cweeqdjl/cook:do', 'tickets', 1, NULL, 1798583097698, 604800000),
-	('participant/messages', 'cancelled~28cweeqdjl', '', 0, NULL, 1798583097701, 315360000000),
-	('participant/messages', 'cancelled~28cweeqdjl', 'cook/do', 0, NULL, 1798583097701, 315360000000),
-	('inbox/kitchen', 'asking~1sia3zf3vk/cook:do', 'tickets', 1, NULL, 1798583097708, 604800000),
-	('participant/messages', 'asking~1sia3zf3vk', '', 0, NULL, 1798583097710, 315360000000),
-	('participant/messages', 'asking~1sia3zf3vk', 'cook/do', 0, NULL, 1798583097710, 315360000000);
+	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798584192850, 315360000000),
+	('inbox/kitchen', 'cancelled~5sp5vgtyq/cook:do', 'tickets', 1, NULL, 1798584193418, 604800000),
+	('inbox/kitchen', 'asking~tlj4xshgs/cook:do', 'tickets', 1, NULL, 1798584193420, 604800000),
+	('participant/messages', 'cancelled~5sp5vgtyq', '', 0, NULL, 1798584193420, 315360000000),
+	('participant/messages', 'cancelled~5sp5vgtyq', 'cook/do', 0, NULL, 1798584193420, 315360000000),
+	('participant/messages', 'asking~tlj4xshgs', '', 0, NULL, 1798584193426, 315360000000),
+	('participant/messages', 'asking~tlj4xshgs', 'cook/do', 0, NULL, 1798584193426, 315360000000),
+	('inbox/billing', 'handled', 'orders', 1, NULL, 1798584193440, 315360000000),
+	('inbox/billing', 'dead', 'orders', 1, NULL, 1798584193454, 315360000000);
 INSERT INTO holdfast.holdfast_inbox_parked VALUES
-	('inbox/billing', 'orders', 1, 'key parked', 1798583097545001, 2, 1798583097445, 1798633047830, '1798583097361', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
-	('inbox/billing', 'orders', 1, 'key parked', 1798583097545002, 1, 1798583097445, 1798583097698, '1798583097362', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
+	('inbox/billing', 'orders', 1, 'key parked', 1798584193320001, 2, 1798584193074, 1798658502525, '1798584192870', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
+	('inbox/billing', 'orders', 1, 'key parked', 1798584193320002, 1, 1798584193074, 1798584193488, '1798584192872', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
 INSERT INTO holdfast.holdfast_inbox_session VALUES
-	('inbox/billing/orders', 3, 'host:2412:11:4ca5365a-2c88'),
-	('inbox/billing/orders', 0, 'host:2412:11:4ca5365a-2c88'),
-	('inbox/billing/orders', 4, 'host:2412:11:4ca5365a-2c88'),
-	('inbox/billing/orders', 6, 'host:2412:11:4ca5365a-2c88'),
-	('inbox/billing/orders', 2, 'host:2412:11:4ca5365a-2c88'),
-	('inbox/billing/orders', 7, 'host:2412:11:4ca5365a-2c88'),
-	('inbox/sagas/replies', 0, 'host:2412:13:4ca5365a-2c88'),
-	('inbox/billing/orders', 5, 'host:2412:11:4ca5365a-2c88'),
-	('inbox/sagas/replies', 1, 'host:2412:13:4ca5365a-2c88'),
-	('inbox/sagas/replies', 2, 'host:2412:13:4ca5365a-2c88'),
-	('inbox/billing/orders', 1, 'host:2412:11:4ca5365a-2c88'),
-	('inbox/sagas/replies', 5, 'host:2412:13:4ca5365a-2c88'),
-	('inbox/sagas/replies', 4, 'host:2412:13:4ca5365a-2c88'),
-	('inbox/sagas/replies', 3, 'host:2412:13:4ca5365a-2c88'),
-	('inbox/sagas/replies', 6, 'host:2412:13:4ca5365a-2c88'),
-	('inbox/sagas/replies', 7, 'host:2412:13:4ca5365a-2c88'),
-	('inbox/kitchen/tickets', 0, 'host:2412:12:4ca5365a-2c88'),
-	('inbox/kitchen/tickets', 2, 'host:2412:12:4ca5365a-2c88'),
-	('inbox/kitchen/tickets', 1, 'host:2412:12:4ca5365a-2c88'),
-	('inbox/kitchen/tickets', 4, 'host:2412:12:4ca5365a-2c88'),
-	('inbox/kitchen/tickets', 3, 'host:2412:12:4ca5365a-2c88'),
-	('inbox/kitchen/tickets', 5, 'host:2412:12:4ca5365a-2c88'),
-	('inbox/kitchen/tickets', 7, 'host:2412:12:4ca5365a-2c88'),
-	('inbox/kitchen/tickets', 6, 'host:2412:12:4ca5365a-2c88');
+	('inbox/billing/orders', 4, 'host:25483:11:4ed03acf-28aa'),
+	('inbox/billing/orders', 2, 'host:25483:11:4ed03acf-28aa'),
+	('inbox/billing/orders', 0, 'host:25483:11:4ed03acf-28aa'),
+	('inbox/billing/orders', 5, 'host:25483:11:4ed03acf-28aa'),
+	('inbox/billing/orders', 3, 'host:25483:11:4ed03acf-28aa'),
+	('inbox/billing/orders', 1, 'host:25483:11:4ed03acf-28aa'),
+	('inbox/billing/orders', 6, 'host:25483:11:4ed03acf-28aa'),
+	('inbox/billing/orders', 7, 'host:25483:11:4ed03acf-28aa'),
+	('inbox/sagas/replies', 0, 'host:25483:13:4ed03acf-28aa'),
+	('inbox/sagas/replies', 2, 'host:25483:13:4ed03acf-28aa'),
+	('inbox/sagas/replies', 7, 'host:25483:13:4ed03acf-28aa'),
+	('inbox/sagas/replies', 5, 'host:25483:13:4ed03acf-28aa'),
+	('inbox/sagas/replies', 3, 'host:25483:13:4ed03acf-28aa'),
+	('inbox/sagas/replies', 1, 'host:25483:13:4ed03acf-28aa'),
+	('inbox/sagas/replies', 4, 'host:25483:13:4ed03acf-28aa'),
+	('inbox/kitchen/tickets', 0, 'host:25483:12:4ed03acf-28aa'),
+	('inbox/sagas/replies', 6, 'host:25483:13:4ed03acf-28aa'),
+	('inbox/kitchen/tickets', 2, 'host:25483:12:4ed03acf-28aa'),
+	('inbox/kitchen/tickets', 3, 'host:25483:12:4ed03acf-28aa'),
+	('inbox/kitchen/tickets', 1, 'host:25483:12:4ed03acf-28aa'),
+	('inbox/kitchen/tickets', 4, 'host:25483:12:4ed03acf-28aa'),
+	('inbox/kitchen/tickets', 5, 'host:25483:12:4ed03acf-28aa'),
+	('inbox/kitchen/tickets', 6, 'host:25483:12:4ed03acf-28aa'),
+	('inbox/kitchen/tickets', 7, 'host:25483:12:4ed03acf-28aa');
 INSERT INTO holdfast.holdfast_lease VALUES
-	('drained', 'inbox/mail/orders', 'drain', 1, 1798583097323, 600000, NULL),
-	('drained', 'outbox/default', 'drain', 1, 1798583097323, 600000, NULL),
-	('inbox/mail/orders', '2', 'host:2412:2:4ca5365a-2c88', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '0', 'host:2412:2:4ca5365a-2c88', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '5', 'host:2412:2:4ca5365a-2c88', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '6', 'host:2412:2:4ca5365a-2c88', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '3', 'host:2412:2:4ca5365a-2c88', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '1', 'host:2412:2:4ca5365a-2c88', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '4', 'host:2412:2:4ca5365a-2c88', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '7', 'host:2412:2:4ca5365a-2c88', 1, 0, 10000, NULL),
-	('inbox/kitchen/tickets', '0', 'host:2412:12:4ca5365a-2c88', 2, 1798583107946, 10000, NULL),
-	('inbox/sagas/replies/members', 'host:2412:13:4ca5365a-2c88', 'host:2412:13:4ca5365a-2c88', 1, 1798583107926, 10000, NULL),
-	('inbox/billing/orders/members', 'host:2412:11:4ca5365a-2c88', 'host:2412:11:4ca5365a-2c88', 1, 1798583107940, 10000, NULL),
-	('inbox/billing/orders', '0', 'host:2412:11:4ca5365a-2c88', 2, 1798583107943, 10000, NULL),
-	('inbox/billing/orders', '1', 'host:2412:11:4ca5365a-2c88', 2, 1798583107943, 10000, NULL),
-	('inbox/billing/orders', '2', 'host:2412:11:4ca5365a-2c88', 2, 1798583107943, 10000, NULL),
-	('inbox/billing/orders', '3', 'host:2412:11:4ca5365a-2c88', 2, 1798583107943, 10000, NULL),
-	('inbox/billing/orders', '4', 'host:2412:11:4ca5365a-2c88', 2, 1798583107943, 10000, NULL),
-	('inbox/billing/orders', '5', 'host:2412:11:4ca5365a-2c88', 2, 1798583107943, 10000, NULL),
-	('inbox/billing/orders', '6', 'host:2412:11:4ca5365a-2c88', 2, 1798583107943, 10000, NULL),
-	('inbox/billing/orders', '7', 'host:2412:11:4ca5365a-2c88', 2, 1798583107943, 10000, NULL),
-	('inbox/kitchen/tickets/members', 'host:2412:12:4ca5365a-2c88', 'host:2412:12:4ca5365a-2c88', 1, 1798583107927, 10000, NULL),
-	('inbox/sagas/replies', '0', 'host:2412:13:4ca5365a-2c88', 2, 1798583107938, 10000, NULL),
-	('inbox/sagas/replies', '1', 'host:2412:13:4ca5365a-2c88', 2, 1798583107938, 10000, NULL),
-	('inbox/sagas/replies', '2', 'host:2412:13:4ca5365a-2c88', 2, 1798583107938, 10000, NULL),
-	('inbox/sagas/replies', '3', 'host:2412:13:4ca5365a-2c88', 2, 1798583107938, 10000, NULL),
-	('inbox/sagas/replies', '4', 'host:2412:13:4ca5365a-2c88', 2, 1798583107938, 10000, NULL),
-	('inbox/sagas/replies', '5', 'host:2412:13:4ca5365a-2c88', 2, 1798583107938, 10000, NULL),
-	('inbox/sagas/replies', '6', 'host:2412:13:4ca5365a-2c88', 2, 1798583107938, 10000, NULL),
-	('inbox/sagas/replies', '7', 'host:2412:13:4ca5365a-2c88', 2, 1798583107938, 10000, NULL),
-	('drained', 'inbox/billing/orders', 'drain', 1, 1798583097796, 600000, NULL),
-	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798583097796, 600000, NULL),
-	('drained', 'inbox/sagas/replies', 'drain', 1, 1798583097796, 600000, NULL),
-	('drained', 'saga/checkout', 'drain', 1, 1798583097796, 600000, NULL),
-	('drained', 'saga/child', 'drain', 1, 1798583097796, 600000, NULL),
-	('drained', 'saga/index', 'drain', 1, 1798583097796, 600000, NULL),
-	('drained', 'saga/report', 'drain', 1, 1798583097796, 600000, NULL),
-	('drained', 'schedule/report', 'drain', 1, 1798583097796, 600000, NULL),
-	('saga-runners/members', 'host:2412:9:4ca5365a-2c88', 'host:2412:9:4ca5365a-2c88', 1, 1798583107923, 10000, '1f110beb-8cdd-4d7e-a8d5-5cbf3ddf0fab'),
-	('outbox/default/members', 'host:2412:10:4ca5365a-2c88', 'host:2412:10:4ca5365a-2c88', 1, 1798583107926, 10000, NULL),
-	('inbox/kitchen/tickets', '1', 'host:2412:12:4ca5365a-2c88', 2, 1798583107946, 10000, NULL),
-	('inbox/kitchen/tickets', '2', 'host:2412:12:4ca5365a-2c88', 2, 1798583107946, 10000, NULL),
-	('inbox/kitchen/tickets', '3', 'host:2412:12:4ca5365a-2c88', 2, 1798583107946, 10000, NULL),
-	('inbox/kitchen/tickets', '4', 'host:2412:12:4ca5365a-2c88', 2, 1798583107946, 10000, NULL),
-	('inbox/kitchen/tickets', '5', 'host:2412:12:4ca5365a-2c88', 2, 1798583107946, 10000, NULL),
-	('inbox/kitchen/tickets', '6', 'host:2412:12:4ca5365a-2c88', 2, 1798583107946, 10000, NULL),
-	('inbox/kitchen/tickets', '7', 'host:2412:12:4ca5365a-2c88', 2, 1798583107946, 10000, NULL),
-	('outbox/default', 'mover', 'host:2412:10:4ca5365a-2c88', 1, 1798583107948, 10000, NULL);
+	('drained', 'inbox/mail/orders', 'drain', 1, 1798584192814, 600000, NULL),
+	('drained', 'outbox/default', 'drain', 1, 1798584192814, 600000, NULL),
+	('inbox/mail/orders', '2', 'host:25483:2:4ed03acf-28aa', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '0', 'host:25483:2:4ed03acf-28aa', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '1', 'host:25483:2:4ed03acf-28aa', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '4', 'host:25483:2:4ed03acf-28aa', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '5', 'host:25483:2:4ed03acf-28aa', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '3', 'host:25483:2:4ed03acf-28aa', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '6', 'host:25483:2:4ed03acf-28aa', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '7', 'host:25483:2:4ed03acf-28aa', 1, 0, 10000, NULL),
+	('inbox/kitchen/tickets/members', 'host:25483:12:4ed03acf-28aa', 'host:25483:12:4ed03acf-28aa', 1, 1798584204009, 10000, NULL),
+	('inbox/kitchen/tickets', '0', 'host:25483:12:4ed03acf-28aa', 2, 1798584204034, 10000, NULL),
+	('inbox/kitchen/tickets', '1', 'host:25483:12:4ed03acf-28aa', 2, 1798584204034, 10000, NULL),
+	('inbox/kitchen/tickets', '2', 'host:25483:12:4ed03acf-28aa', 2, 1798584204034, 10000, NULL),
+	('inbox/kitchen/tickets', '3', 'host:25483:12:4ed03acf-28aa', 2, 1798584204034, 10000, NULL),
+	('inbox/kitchen/tickets', '4', 'host:25483:12:4ed03acf-28aa', 2, 1798584204034, 10000, NULL),
+	('inbox/kitchen/tickets', '5', 'host:25483:12:4ed03acf-28aa', 2, 1798584204034, 10000, NULL),
+	('inbox/kitchen/tickets', '6', 'host:25483:12:4ed03acf-28aa', 2, 1798584204034, 10000, NULL),
+	('drained', 'inbox/billing/orders', 'drain', 1, 1798584193740, 600000, NULL),
+	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798584193740, 600000, NULL),
+	('drained', 'inbox/sagas/replies', 'drain', 1, 1798584193740, 600000, NULL),
+	('drained', 'saga/checkout', 'drain', 1, 1798584193740, 600000, NULL),
+	('drained', 'saga/child', 'drain', 1, 1798584193740, 600000, NULL),
+	('drained', 'saga/index', 'drain', 1, 1798584193740, 600000, NULL),
+	('drained', 'saga/report', 'drain', 1, 1798584193740, 600000, NULL),
+	('drained', 'schedule/report', 'drain', 1, 1798584193740, 600000, NULL),
+	('inbox/billing/orders/members', 'host:25483:11:4ed03acf-28aa', 'host:25483:11:4ed03acf-28aa', 1, 1798584203991, 10000, NULL),
+	('outbox/default', 'mover', 'host:25483:10:4ed03acf-28aa', 1, 1798584203993, 10000, 'f7af838f-6a6d-4abc-92b2-08053d6e9b03'),
+	('outbox/default/members', 'host:25483:10:4ed03acf-28aa', 'host:25483:10:4ed03acf-28aa', 1, 1798584203993, 10000, 'f7af838f-6a6d-4abc-92b2-08053d6e9b03'),
+	('inbox/billing/orders', '0', 'host:25483:11:4ed03acf-28aa', 2, 1798584203996, 10000, NULL),
+	('inbox/billing/orders', '1', 'host:25483:11:4ed03acf-28aa', 2, 1798584203996, 10000, NULL),
+	('inbox/billing/orders', '2', 'host:25483:11:4ed03acf-28aa', 2, 1798584203996, 10000, NULL),
+	('inbox/billing/orders', '3', 'host:25483:11:4ed03acf-28aa', 2, 1798584203996, 10000, NULL),
+	('inbox/billing/orders', '4', 'host:25483:11:4ed03acf-28aa', 2, 1798584203996, 10000, NULL),
+	('inbox/billing/orders', '5', 'host:25483:11:4ed03acf-28aa', 2, 1798584203996, 10000, NULL),
+	('inbox/billing/orders', '6', 'host:25483:11:4ed03acf-28aa', 2, 1798584203996, 10000, NULL),
+	('inbox/billing/orders', '7', 'host:25483:11:4ed03acf-28aa', 2, 1798584203996, 10000, NULL),
+	('saga-runners/members', 'host:25483:9:4ed03acf-28aa', 'host:25483:9:4ed03acf-28aa', 1, 1798584204008, 10000, 'f7af838f-6a6d-4abc-92b2-08053d6e9b03'),
+	('inbox/kitchen/tickets', '7', 'host:25483:12:4ed03acf-28aa', 2, 1798584204034, 10000, NULL),
+	('inbox/sagas/replies', '0', 'host:25483:13:4ed03acf-28aa', 2, 1798584204043, 10000, NULL),
+	('inbox/sagas/replies', '1', 'host:25483:13:4ed03acf-28aa', 2, 1798584204043, 10000, NULL),
+	('inbox/sagas/replies', '2', 'host:25483:13:4ed03acf-28aa', 2, 1798584204043, 10000, NULL),
+	('inbox/sagas/replies', '3', 'host:25483:13:4ed03acf-28aa', 2, 1798584204043, 10000, NULL),
+	('inbox/sagas/replies', '4', 'host:25483:13:4ed03acf-28aa', 2, 1798584204043, 10000, NULL),
+	('inbox/sagas/replies', '5', 'host:25483:13:4ed03acf-28aa', 2, 1798584204043, 10000, NULL),
+	('inbox/sagas/replies', '6', 'host:25483:13:4ed03acf-28aa', 2, 1798584204043, 10000, NULL),
+	('inbox/sagas/replies', '7', 'host:25483:13:4ed03acf-28aa', 2, 1798584204043, 10000, NULL),
+	('inbox/sagas/replies/members', 'host:25483:13:4ed03acf-28aa', 'host:25483:13:4ed03acf-28aa', 1, 1798584204038, 10000, NULL);
 INSERT INTO holdfast.holdfast_lock VALUES
-	('import', 1798583097897000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:2412:8:4ca5365a-2c88/1", "leftMs": 5000}]', 1798583097897, 499607);
+	('import', 1798584193944000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:25483:8:4ed03acf-28aa/1", "leftMs": 5000}]', 1798584193944, 499607);
 INSERT INTO holdfast.holdfast_outbox VALUES
-	('replica', 6, 0, 7, 1798583098033, NULL, 'a60f382e-0e46-4075-92e5-9ce2cb28a8d2', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2c3e81aa7-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798583098023001]],"alive":[["berlin",1798583098023001,{"at":"01a2c3e81aa7-0000-berlin","value":"soup"}]]}}', NULL),
-	('default', 9, 1, 8, 1798583098034, NULL, '610de0ca-1003-418d-9a25-608edf8936c3', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
+	('replica', 6, 0, 7, 1798584194153, NULL, '91fe0149-e1aa-4c94-8012-4ea47a91b062', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2c3f8d456-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798584194134001]],"alive":[["berlin",1798584194134001,{"at":"01a2c3f8d456-0000-berlin","value":"soup"}]]}}', NULL),
+	('default', 9, 1, 8, 1798584194153, NULL, '0abe650d-a492-4fc1-b73d-0b40d82439be', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_outbox_floor VALUES
-	('default', 2, '1798583096.8739 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
+	('default', 2, '1798584191.9881 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
 INSERT INTO holdfast.holdfast_outbox_later VALUES
-	(1, 'default', 13, 1798669497363, 1798583097363, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
+	(1, 'default', 13, 1798670592876, 1798584192876, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_queue_group VALUES
-	(26248582733324, 'orders', 'mail', 8),
-	(134737728446338, 'orders', 'billing', 8),
-	(9641577150812, 'replies', 'sagas', 8),
-	(6827560185700, 'tickets', 'kitchen', 8);
+	(136200428278639, 'orders', 'mail', 8),
+	(2277742759278, 'tickets', 'kitchen', 8),
+	(104934712949427, 'replies', 'sagas', 8),
+	(92016665614523, 'orders', 'billing', 8);
 INSERT INTO holdfast.holdfast_queue_head VALUES
 	(1, 6, NULL);
 INSERT INTO holdfast.holdfast_queue_message VALUES
-	(0, 1798583097358, 1798583097445, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
-	(1, 1798583097360, 1798583097445, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
-	(2, 1798583097361, 1798583097445, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
-	(3, 1798583097362, 1798583097445, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
-	(4, 1798583097618, 1798583097632, 11, 0, 'tickets', 'asking~1sia3zf3vk/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~1sia3zf3vk","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
-	(5, 1798583097618, 1798583097632, 15, 0, 'tickets', 'cancelled~28cweeqdjl/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~28cweeqdjl","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+	(0, 1798584192864, 1798584193074, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
+	(1, 1798584192869, 1798584193074, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
+	(2, 1798584192870, 1798584193074, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
+	(3, 1798584192872, 1798584193074, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
+	(4, 1798584193299, 1798584193322, 11, 0, 'tickets', 'asking~tlj4xshgs/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~tlj4xshgs","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
+	(5, 1798584193341, 1798584193373, 15, 0, 'tickets', 'cancelled~5sp5vgtyq/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~5sp5vgtyq","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 INSERT INTO holdfast.holdfast_queue_pending VALUES
-	(26248582733324, 0, 1798583097445, 5),
-	(26248582733324, 1, 1798583097445, 7),
-	(26248582733324, 2, 1798583097445, 1),
-	(26248582733324, 3, 1798583097445, 1);
+	(136200428278639, 0, 1798584193074, 5),
+	(136200428278639, 1, 1798584193074, 7),
+	(136200428278639, 2, 1798584193074, 1),
+	(136200428278639, 3, 1798584193074, 1);
 INSERT INTO holdfast.holdfast_queue_topic VALUES
-	('orders', 0, 0),
+	('tickets', 0, 0),
 	('replies', 0, 0),
-	('tickets', 0, 0);
+	('orders', 0, 0);
 INSERT INTO holdfast.holdfast_replica_change VALUES
-	(301, 1, 575827914680);
+	(301, 1, 717087110055);
 INSERT INTO holdfast.holdfast_replica_member VALUES
 	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_replica_record VALUES
-	('cart', 'ada', '[["berlin",1798583098023001]]', '[["berlin",1798583098023001,{"at":"01a2c3e81aa7-0000-berlin","value":"soup"}]]', 0, 20686664205384, 187492804636600, 1798583098025, 0);
+	('cart', 'ada', '[["berlin",1798584194134001]]', '[["berlin",1798584194134001,{"at":"01a2c3f8d456-0000-berlin","value":"soup"}]]', 0, 20686664205384, 69986319659943, 1798584194138, 0);
 INSERT INTO holdfast.holdfast_saga VALUES
-	(97266635758891, 1798583097383, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798669497383, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(147339638718230, 1798583097385, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, '5435b92d-0451-47fd-9057-4ae26afb80e9', 'index', NULL, NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798669497387, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(229588826049091, 1798583097372, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798583097589, 1798583097479, 1, 'host:2412:3:4ca5365a-2c88', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(68459467303730, 1798583097378, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798656398609, 1798583097592, 1798583097479, 1, 'host:2412:3:4ca5365a-2c88', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(38789601197436, 1798583097369, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798669497573, 1798583097581, 1798583097479, 1, 'host:2412:3:4ca5365a-2c88', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(92590701513382, 1798583097371, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798583097609, 1798583097479, 1, 'host:2412:3:4ca5365a-2c88', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(42430713400935, 1798583097373, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798583097609, 1798583097479, 1, 'host:2412:3:4ca5365a-2c88', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(181983597744224, 1798583097374, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798583097609, 1798583097479, 1, 'host:2412:3:4ca5365a-2c88', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(226699690872081, 1798583097375, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798583097609, 1798583097479, 1, 'host:2412:3:4ca5365a-2c88', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(273453338237027, 1798583097382, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798583097479, 1, 'host:2412:3:4ca5365a-2c88', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
-	(35964729312905, 1798583097366, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798583097479, 1, 'host:2412:3:4ca5365a-2c88', NULL, 1798583097644, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(97660392396073, 1798583097380, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798645542898, 1798583097647, 1798583097479, 1, 'host:2412:3:4ca5365a-2c88', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
-	(18663270837126, 1798583097593, NULL, 92590701513382, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798669497646, 1798583097649, 1798583097640, 1, 'host:2412:3:4ca5365a-2c88', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(217279361620817, 1798583098009, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798583098009, NULL, 1798583098009, 1, 'host:2412:9:4ca5365a-2c88', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(171259257428294, 1798583098028, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798583098028, NULL, 1798583098028, 1, 'host:2412:9:4ca5365a-2c88', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
+	(134407026698327, 1798584192910, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798670592910, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(13883027629029, 1798584192924, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, '11a347ee-e6a2-4d18-ac13-7b7995254c9f', 'index', NULL, NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798670592926, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(219928303304906, 1798584192885, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798670593230, 1798584193236, 1798584193146, 1, 'host:25483:3:4ed03acf-28aa', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(205487166126814, 1798584192894, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798584193249, 1798584193146, 1, 'host:25483:3:4ed03acf-28aa', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(163080258728749, 1798584192892, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798584193292, 1798584193146, 1, 'host:25483:3:4ed03acf-28aa', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(83499492247660, 1798584192897, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798584193298, 1798584193145, 1, 'host:25483:3:4ed03acf-28aa', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(207544105211502, 1798584192895, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798584193340, 1798584193146, 1, 'host:25483:3:4ed03acf-28aa', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(16354520874674, 1798584192899, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798584193341, 1798584193146, 1, 'host:25483:3:4ed03acf-28aa', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(182717611708435, 1798584192903, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798628693753, 1798584193363, 1798584193146, 1, 'host:25483:3:4ed03acf-28aa', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(161058552774653, 1798584192882, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798584193146, 1, 'host:25483:3:4ed03acf-28aa', NULL, 1798584193355, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(118886967301647, 1798584193277, NULL, 163080258728749, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798670593385, 1798584193389, 1798584193381, 1, 'host:25483:3:4ed03acf-28aa', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(252094722876392, 1798584192908, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798584193146, 1, 'host:25483:3:4ed03acf-28aa', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
+	(262967846695297, 1798584192907, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798646785221, 1798584193430, 1798584193146, 1, 'host:25483:3:4ed03acf-28aa', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
+	(70405453515248, 1798584194114, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798584194114, NULL, 1798584194114, 1, 'host:25483:9:4ed03acf-28aa', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(43631010181493, 1798584194143, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798584194143, NULL, 1798584194143, 1, 'host:25483:9:4ed03acf-28aa', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
 INSERT INTO holdfast.holdfast_saga_call VALUES
-	(38789601197436, 1798583097493, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798583097520, NULL),
-	(92590701513382, 1798583097493, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798583097522, NULL),
-	(35964729312905, 1798583097493, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798583097528, NULL),
-	(229588826049091, 1798583097493, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798583097536, NULL),
-	(42430713400935, 1798583097493, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798583097553, NULL),
-	(181983597744224, 1798583097493, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798583097551, NULL),
-	(226699690872081, 1798583097493, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798583097552, NULL),
-	(68459467303730, 1798583097493, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798583097569, NULL),
-	(229588826049091, 1798583097549, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798583097579, NULL),
-	(38789601197436, 1798583097533, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798583097572, NULL),
-	(92590701513382, 1798583097535, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798583097572, NULL),
-	(35964729312905, 1798583097537, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798583097572, NULL),
-	(38789601197436, 1798583097573, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798669497573, 1798583097573, NULL),
-	(68459467303730, 1798583097577, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798583097587}', '[{"phase":"do","beganAtMs":1798583097584,"retryAtMs":1798656398609,"endedAtMs":1798583097585,"worker":"host:2412:3:4ca5365a-2c88","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798656398609, NULL, NULL),
-	(42430713400935, 1798583097560, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798583097601, NULL),
-	(181983597744224, 1798583097562, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798583097601, NULL),
-	(226699690872081, 1798583097563, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798583097601, NULL),
-	(92590701513382, 1798583097573, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(181983597744224, 1798583097603, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(226699690872081, 1798583097603, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(35964729312905, 1798583097573, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, NULL, 1798583097635, NULL),
-	(97660392396073, 1798583097493, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798583097640}', '[{"phase":"compensate","beganAtMs":1798583097619,"retryAtMs":1798645542898,"endedAtMs":1798583097640,"worker":"host:2412:3:4ca5365a-2c88","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798645542898, 1798583097583, NULL),
-	(273453338237027, 1798583097493, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798583097641}', '[{"phase":"compensate","beganAtMs":1798583097619,"endedAtMs":1798583097641,"worker":"host:2412:3:4ca5365a-2c88","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798583097589, NULL),
-	(97660392396073, 1798583097590, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798583097607, NULL),
-	(273453338237027, 1798583097596, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798583097607, NULL),
-	(97660392396073, 1798583097608, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798583097608, NULL),
-	(273453338237027, 1798583097608, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798583097608, NULL),
-	(18663270837126, 1798583097646, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798669497646, 1798583097646, NULL),
-	(217279361620817, 1798583098010, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798583098013, NULL),
-	(217279361620817, 1798583098014, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
+	(219928303304906, 1798584193180, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798584193197, NULL),
+	(205487166126814, 1798584193180, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798584193204, NULL),
+	(163080258728749, 1798584193180, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798584193205, NULL),
+	(219928303304906, 1798584193209, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798584193230, NULL),
+	(219928303304906, 1798584193230, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798670593230, 1798584193230, NULL),
+	(161058552774653, 1798584193180, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798584193199, NULL),
+	(205487166126814, 1798584193218, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798584193245, NULL),
+	(163080258728749, 1798584193219, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798584193245, NULL),
+	(163080258728749, 1798584193246, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(83499492247660, 1798584193180, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798584193276, NULL),
+	(16354520874674, 1798584193180, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798584193277, NULL),
+	(161058552774653, 1798584193254, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798584193263, NULL),
+	(207544105211502, 1798584193180, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798584193265, NULL),
+	(83499492247660, 1798584193281, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798584193288, NULL),
+	(83499492247660, 1798584193290, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(207544105211502, 1798584193296, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798584193336, NULL),
+	(16354520874674, 1798584193297, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798584193336, NULL),
+	(16354520874674, 1798584193337, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(182717611708435, 1798584193334, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798584193349}', '[{"phase":"do","beganAtMs":1798584193345,"retryAtMs":1798628693753,"endedAtMs":1798584193346,"worker":"host:25483:3:4ed03acf-28aa","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798628693753, NULL, NULL),
+	(182717611708435, 1798584193180, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798584193324, NULL),
+	(252094722876392, 1798584193180, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798584193431}', '[{"phase":"compensate","beganAtMs":1798584193406,"endedAtMs":1798584193431,"worker":"host:25483:3:4ed03acf-28aa","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798584193344, NULL),
+	(161058552774653, 1798584193263, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, NULL, 1798584193341, NULL),
+	(262967846695297, 1798584193180, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798584193427}', '[{"phase":"compensate","beganAtMs":1798584193391,"retryAtMs":1798646785221,"endedAtMs":1798584193427,"worker":"host:25483:3:4ed03acf-28aa","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798646785221, 1798584193327, NULL),
+	(70405453515248, 1798584194115, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798584194121, NULL),
+	(70405453515248, 1798584194122, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(262967846695297, 1798584193372, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798584193379, NULL),
+	(262967846695297, 1798584193381, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798584193381, NULL),
+	(252094722876392, 1798584193357, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798584193387, NULL),
+	(118886967301647, 1798584193385, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798670593385, 1798584193385, NULL),
+	(252094722876392, 1798584193388, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798584193388, NULL);
 INSERT INTO holdfast.holdfast_saga_runner VALUES
 	('checkout', '', NULL, '{"concurrencyPerWorker":10}'),
 	('child', '', NULL, '{"concurrencyPerWorker":10}'),
 	('index', '', NULL, '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
 	('report', '', 'schedule', '{"concurrencyPerWorker":10}'),
-	('checkout', 'host:2412:9:4ca5365a-2c88', NULL, '{"concurrencyPerWorker":10}'),
-	('child', 'host:2412:9:4ca5365a-2c88', NULL, '{"concurrencyPerWorker":10}'),
-	('index', 'host:2412:9:4ca5365a-2c88', NULL, '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
-	('report', 'host:2412:9:4ca5365a-2c88', 'schedule', '{"concurrencyPerWorker":10}');
+	('checkout', 'host:25483:9:4ed03acf-28aa', NULL, '{"concurrencyPerWorker":10}'),
+	('child', 'host:25483:9:4ed03acf-28aa', NULL, '{"concurrencyPerWorker":10}'),
+	('index', 'host:25483:9:4ed03acf-28aa', NULL, '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
+	('report', 'host:25483:9:4ed03acf-28aa', 'schedule', '{"concurrencyPerWorker":10}');
 INSERT INTO holdfast.holdfast_saga_schedule VALUES
-	('report', 1798583097469, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:2412:9:4ca5365a-2c88","isFunction":true}]', NULL, NULL, 1798599600000, NULL, 1, NULL, NULL, NULL);
+	('report', 1798584193134, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:25483:9:4ed03acf-28aa","isFunction":true}]', NULL, NULL, 1798599600000, NULL, 1, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_saga_signal VALUES
-	(1798583098029371, 'signalled', 42430713400935, 'checkout', 'approved', '34027733-62cf-4ad9-bbba-c380944c5b3d', 'null', 1798583098029, NULL),
-	(1798583098031396, 'cancelled', 226699690872081, 'checkout', '/cancel', '0a098aa0-c227-487d-a73a-e8bf1ff2715b', NULL, 1798583098031, NULL);
+	(1798584194145554, 'signalled', 207544105211502, 'checkout', 'approved', 'c2e85163-9d06-456e-955f-7cfffa21929f', 'null', 1798584194146, NULL),
+	(1798584194149710, 'cancelled', 16354520874674, 'checkout', '/cancel', '2760f2b2-50c9-4585-a4a1-c7feae494049', NULL, 1798584194150, NULL);
 INSERT INTO holdfast.holdfast_schema VALUES
 	(1, 1, 1);
 INSERT INTO holdfast.holdfast_two_phase VALUES
-	('9a254e4ab8d4210a3c5bc8fa', '2b2f9bba4de2aad4', 'commit', '{"bank":"7724855578018679174/5"}', '7431b946-46f7-4b6c-8c5c-05b71c64c1d0', 1798583097849, 1798583097854, 1798583097870, NULL, 950, 315360000000),
-	('24654f26a0842a6cfb52c55e', '2b2f9bba4de2aad4', 'commit', '{"bank":"7724855578018679174/5"}', '7431b946-46f7-4b6c-8c5c-05b71c64c1d0', 1798583097883, 1798583097885, NULL, NULL, 954, 315360000000);
+	('a7864bdd8549f94222387259', 'c6a841c7dd554f4b', 'commit', '{"bank":"7724860279688119255/5"}', 'c9bd3832-b73f-4020-9a4f-2be75411bba3', 1798584193832, 1798584193839, 1798584193870, NULL, 952, 315360000000),
+	('2dbc4214ab8ba9794da2e659', 'c6a841c7dd554f4b', 'commit', '{"bank":"7724860279688119255/5"}', 'c9bd3832-b73f-4020-9a4f-2be75411bba3', 1798584193906, 1798584193911, NULL, NULL, 956, 315360000000);
 INSERT INTO holdfast.holdfast_two_phase_log VALUES
-	('default', '2b2f9bba4de2aad4', '{"shop":"7724855578018679174/5 56873903 7724855578018679174/5 56873903","bank":"7724855578018679174/5 56873903 7724855578018679174/5 56873903"}', 0);
+	('default', 'c6a841c7dd554f4b', '{"shop":"7724860279688119255/5 11988096 7724860279688119255/5 11988096","bank":"7724860279688119255/5 11988096 7724860279688119255/5 11988096"}', 0);
 INSERT INTO holdfast.holdfast_two_phase_receipt VALUES
-	('2b2f9bba4de2aad4', 'bank', 1798583097849, '9a254e4ab8d4210a3c5bc8fa');
+	('c6a841c7dd554f4b', 'bank', 1798584193832, 'a7864bdd8549f94222387259');
 INSERT INTO public.effect VALUES
 	('request', ''),
 	('sleeping reserve', ''),
 	('completed reserve', ''),
 	('parent reserve', ''),
 	('waiting reserve', ''),
-	('asking reserve', ''),
-	('cancelled reserve', ''),
 	('signalled reserve', ''),
+	('cancelled reserve', ''),
+	('asking reserve', ''),
 	('retrying reserve', ''),
 	('compensating reserve', ''),
 	('stuck reserve', ''),
 	('completed ship', ''),
+	('cancelled cook', '["replies","cancelled~5sp5vgtyq","cook"]'),
+	('asking cook', '["replies","asking~tlj4xshgs","cook"]'),
 	('billing handled', ''),
-	('cancelled cook', '["replies","cancelled~28cweeqdjl","cook"]'),
-	('asking cook', '["replies","asking~1sia3zf3vk","cook"]'),
 	('transfer finished credit', ''),
 	('transfer finished debit', ''),
 	('transfer decided credit', ''),
 	('crashed reserve', ''),
-	('given', '{"key":"14eeab76-65f6-8ea8-aa2b-2064e4bd905c","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTgzMDk4MDIzMDAxXV0","id":"7825488622542424286","token":"1798583097897000"}');
-SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798583096890326, true);
+	('given', '{"key":"084cb5aa-43cf-8e66-8724-c7294f8579b9","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTg0MTk0MTM0MDAxXV0","id":"7825488622542424286","token":"1798584193944000"}');
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798584192004519, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_later_id_seq', 1, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_sequence_seq', 8, true);
 ALTER TABLE ONLY holdfast.holdfast_audit
@@ -1292,13 +1292,13 @@ CREATE INDEX holdfast_two_phase_finished ON holdfast.holdfast_two_phase USING bt
 CREATE INDEX holdfast_two_phase_open ON holdfast.holdfast_two_phase USING btree (log, begun_at_ms, id) WHERE (finished_at_ms IS NULL);
 CREATE TRIGGER holdfast_count AFTER INSERT OR DELETE OR UPDATE ON holdfast.holdfast_replica_record FOR EACH ROW EXECUTE FUNCTION holdfast.holdfast_replica_count();
 CREATE TRIGGER holdfast_count_all AFTER TRUNCATE ON holdfast.holdfast_replica_record FOR EACH STATEMENT EXECUTE FUNCTION holdfast.holdfast_replica_count();
-UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7724855578018679174/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
+UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7724860279688119255/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
 COMMIT;
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer decided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(2b2f9bba4de2aad4,bank,1798583097883,24654f26a0842a6cfb52c55e)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:2b2f9bba4de2aad4:24654f26a0842a6cfb52c55e:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(c6a841c7dd554f4b,bank,1798584193906,2dbc4214ab8ba9794da2e659)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:c6a841c7dd554f4b:2dbc4214ab8ba9794da2e659:bank';
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer undecided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(2b2f9bba4de2aad4,bank,1798583097885,c07648c5839eee1b1b2e5bf6)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:2b2f9bba4de2aad4:c07648c5839eee1b1b2e5bf6:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(c6a841c7dd554f4b,bank,1798584193911,19934052a8f51291d8fe23d8)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:c6a841c7dd554f4b:19934052a8f51291d8fe23d8:bank';

@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto'
 import { describe, expect, it } from 'vitest'
 import { until } from '#support/wait'
 import { deferred } from '../../../src/core/time/deferred.ts'
-import { sql } from '../../../src/index.ts'
+import { silentLog, sql } from '../../../src/index.ts'
 import { freshShop } from '../messages/shop.ts'
 
 const inputs = (length: number) => Array.from({ length }, (_, input) => ({ input }))
@@ -77,6 +77,29 @@ describe('a backlog of jobs', () => {
       tx.query('select distinct epoch::text from holdfast.holdfast_saga'),
     )
     expect({ attempts, epochs }).toEqual({ attempts: 100, epochs: [{ epoch: String(2n ** 53n + 1n) }] })
+  })
+
+  it('takes no further jobs while the ends of the earlier ones are refused', async () => {
+    const warnings: string[] = []
+    const { hf } = await freshShop('postgres', {
+      log: { ...silentLog, warn: (line) => void warnings.push(line) },
+    })
+    const run = (statement: string) => hf.transaction((tx) => tx.execute(statement))
+    await run(
+      "create function refuse() returns trigger language plpgsql as 'begin raise ''the disk is full''; end'",
+    )
+    await run(`create trigger refuse before update on holdfast.holdfast_saga
+      for each row when (new.phase = 'completed') execute function refuse()`)
+    let begun = 0
+    const job = hf.job('mail', (_: number) => void begun++)
+    const handles = await job.startMany(hf, inputs(200))
+    await hf.worker([job]).start()
+    await until(() => warnings.length >= 100)
+    // A crash would repeat these jobs.
+    expect(begun).toBeLessThanOrEqual(20)
+    await run('drop function refuse() cascade')
+    await Promise.all(handles.map((handle) => handle.result()))
+    expect(begun).toBe(200)
   })
 
   it('ends its jobs while another process holds the lock of their limit', async () => {

@@ -40,7 +40,7 @@ export async function runFirstAttempt(run: SagaRun, job: JobWork, execute: () =>
   const first = new FirstAttempt(run)
   // An attempt can be left from a claim that a failover has lost.
   const hasEarlier = hasLateAttempts() && lateAttempts(first.key).length > 0
-  if (!run.isYielding && !run.isCancelRequested && !hasEarlier) {
+  if (!run.isYielding && !run.idle && !run.isCancelRequested && !hasEarlier) {
     try {
       const result = await first.begin(job)
       await failpoint('saga.step.recorded')

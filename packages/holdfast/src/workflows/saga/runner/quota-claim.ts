@@ -11,7 +11,7 @@ import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import type { AnySaga } from '../definition.ts'
 import { columns, rowsOf } from '../journal/columns.ts'
-import type { Holder } from '../journal/holders.ts'
+import { type Holder, selectHeldSagas } from '../journal/holders.ts'
 import type { Journal } from '../journal/journal.ts'
 import type { CarriedClaim } from '../journal/journal-statements.ts'
 import { SAGA_COLUMNS } from '../journal/saga-columns.ts'
@@ -81,12 +81,13 @@ function expressionsOf(store: Store, { holder, quotas, isContested }: QuotaClaim
   const limit = sql`select case when u.keys is null then 0 else greatest(0, least(u.quota, u.concurrency - cardinality(u.keys))) end`
   const top = isContested ? sql`top as materialized (${selectTopRank(store, quotas, search)}),` : sql``
   const heads = lockMostUrgent(store, search, limit, isContested ? sql`(select rank from top)` : sql`0`)
-  const fitting = quotas.some(({ saga }) => saga.options.concurrencyPerKey !== undefined)
-    ? WITHIN_KEY_LIMITS
-    : ALL_PICKED
+  const hasKeyLimit = quotas.some(({ saga }) => saga.options.concurrencyPerKey !== undefined)
+  const fitting = hasKeyLimit ? WITHIN_KEY_LIMITS : ALL_PICKED
+  const ofOthers = selectHeldSagas(store, sql`id`, sql`name = g.kind and holder <> ${holder.owner}`)
+  const seenHeld = hasKeyLimit ? sql`array(${ofOthers})` : sql`cast('{}' as text[])`
   return sql`usage as materialized (select g.kind, g.due_at_ms, g.quota, g.concurrency, g.concurrency_per_key,
       case when not (${afterWrites}) then null when g.lock_id is null then cast('{}' as text[])
-        else ${store.table('saga_lock_limits')}(g.kind, g.lock_id) end as keys
+        else ${store.table('saga_lock_limits')}(g.kind, g.lock_id, ${seenHeld}) end as keys
       from ${rowsOf(store.dialect, 'g', QUOTA, given)}),${top}
     picked as materialized (select s.id, s.begun as had_begun, s.turn, u.kind as of_kind, s.key,
         u.concurrency_per_key - cardinality(array_positions(u.keys, s.key)) as room_of_key

@@ -24,6 +24,10 @@ export class SlotShares {
     this.#idleKinds = limits.size
   }
 
+  get slots(): number {
+    return this.#slots
+  }
+
   get active(): number {
     return this.#active
   }

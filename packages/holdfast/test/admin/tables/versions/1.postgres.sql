@@ -813,7 +813,7 @@ begin
   end if;
   return 1;
 end $holdfast$;
-create function "holdfast_saga_lock_limits" (saga_name text, lock_id bigint) returns text[]
+create function "holdfast_saga_lock_limits" (saga_name text, lock_id bigint, seen_held text[]) returns text[]
 language plpgsql as $holdfast$
 declare
   keys text[];
@@ -830,7 +830,7 @@ begin
     select coalesce(saga_key, '') from "holdfast_saga" where state = 'running' and name = saga_name
     union all select coalesce(saga_key, '') from "holdfast_saga" where held_epoch is not null and phase <> 'forward' and name = saga_name
   );
-  if (select saga_key is not null from "holdfast_saga" where name = saga_name and poll_at_ms = 0 and poll_at_ms is not null and urgency >= 0 limit 1) then
+  if (select count(poll_at_ms) > 0 from "holdfast_saga" where id = any(seen_held)) then
     return null;
   end if;
   return keys;
