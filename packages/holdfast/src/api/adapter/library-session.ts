@@ -8,7 +8,7 @@
  */
 
 import { AsyncLocalStorage } from 'node:async_hooks'
-import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { HoldfastError, isHoldfastError, isRetriable } from '../../core/errors/errors.ts'
 import { deferred } from '../../core/time/deferred.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { addressIn } from '../../store/engine/address-in.ts'
@@ -36,7 +36,6 @@ import { translateSqliteError } from '../../store/sqlite/sqlite-errors.ts'
 import type { PreparedEnd, Row } from '../../store/store.ts'
 import { runAsCallbackOf } from '../../store/transaction/enclosing-scope.ts'
 import { idleLimitColumn, setIdleLimit } from '../../store/transaction/idle-limit.ts'
-import { isRetriable } from '../../store/transaction/is-retriable.ts'
 import { LateUndo, lateUndoError } from '../../store/transaction/late-undo.ts'
 import type { OwnScope } from '../../store/transaction/own-scope.ts'
 import type { Adapter, BuiltInAdapter, OpenTransaction } from './adapter.ts'

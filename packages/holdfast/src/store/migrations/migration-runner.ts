@@ -1,12 +1,11 @@
 /** Runs migrations while the application keeps working. See docs/design/stored-data.md. */
 
-import { isHoldfastError } from '../../core/errors/errors.ts'
+import { isHoldfastError, isRetriable } from '../../core/errors/errors.ts'
 import { backoffMs } from '../../core/time/backoff.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { engineOf } from '../orm/engine-of.ts'
 import { sql } from '../sql/sql.ts'
 import type { Store, Transaction } from '../store.ts'
-import { isRetriable } from '../transaction/is-retriable.ts'
 import { runTransaction } from '../transaction/run-transaction.ts'
 import { findSchemaVersion, readSchemaVersion, schemaError } from '../transaction/schema-check.ts'
 import { runSteps } from '../transaction/steps.ts'

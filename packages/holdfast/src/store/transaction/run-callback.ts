@@ -6,14 +6,13 @@
  * - SQLite: `#tryBeginSync`, `#beginWrite` or `#beginRead` in `sqlite/sqlite-session.ts`.
  */
 
-import { isHoldfastError } from '../../core/errors/errors.ts'
+import { isHoldfastError, isRetriable } from '../../core/errors/errors.ts'
 import type { Deadline } from '../engine/deadline.ts'
 import type { Engine, Session } from '../engine/engine.ts'
 import type { Store, TransactionOptions } from '../store.ts'
 import { awaitReply, isLateReply } from './await-reply.ts'
 import { enclosingScopes, runAsCallbackOf } from './enclosing-scope.ts'
 import { idleLimitMs } from './idle-limit.ts'
-import { isRetriable } from './is-retriable.ts'
 import { OwnScope } from './own-scope.ts'
 
 /** The timeout for ROLLBACK. After this time, the connection is discarded. */

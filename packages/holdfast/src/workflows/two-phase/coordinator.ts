@@ -24,13 +24,12 @@
  */
 
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
-import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { HoldfastError, isHoldfastError, isRetriable } from '../../core/errors/errors.ts'
 import { backoffMs } from '../../core/time/backoff.ts'
 import { deferred } from '../../core/time/deferred.ts'
 import { callApplication } from '../../store/orm/application-tx.ts'
 import type { Sql } from '../../store/sql/sql.ts'
 import type { BegunTransaction, PreparedWork, Store, Transaction } from '../../store/store.ts'
-import { isRetriable } from '../../store/transaction/is-retriable.ts'
 import {
   type CommitDecision,
   commitDecision,
