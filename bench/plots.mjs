@@ -22,6 +22,10 @@ const PLOTS = {
   'jobs-fleet-24-distant': ['jobs', 'fleet of 24, 2 ms added', '24 workers, 2 ms per round trip'],
   'jobs-backlog': ['jobs', 'backlog, 0 ms added', 'A backlog of empty jobs'],
   'jobs-backlog-distant': ['jobs', 'backlog, 2 ms added', 'A backlog, 2 ms per round trip'],
+  'jobs-kinds': ['jobs', 'three kinds', 'A backlog of three kinds'],
+  'jobs-single': ['jobs', 'single starts', 'Jobs that are started one by one'],
+  'jobs-write': ['jobs', 'one write each', 'A backlog of jobs that write a row'],
+  'jobs-cpu': ['jobs', 'backlog: cpu', 'Processor time of an empty job'],
   'locks-redis': ['locks', 'redis, uncontended', 'Locks in Redis, 1 client'],
   'locks-redis-contended': ['locks', 'redis, 16 contenders', 'Locks in Redis, 16 contenders'],
   'locks-redis-p99': ['locks', 'redis, 16 contenders, wait p99', 'p99 wait in Redis, 16 contenders'],
@@ -37,7 +41,7 @@ const PLOTS = {
 }
 
 /** For each unit that is not a rate: its name. Less of it is better. */
-const COSTS = { ms: 'milliseconds', pages: 'pages per event', MiB: 'MiB' }
+const COSTS = { ms: 'milliseconds', pages: 'pages per event', MiB: 'MiB', µs: 'microseconds' }
 
 const LABELS = {
   holdfast: 'Holdfast',
@@ -51,6 +55,9 @@ const LABELS = {
   'holdfast (limit per key)': 'Holdfast, per key',
   'graphile-worker': 'Graphile Worker',
   'graphile-worker (limit per key)': 'Graphile, per key',
+  'graphile-worker (local queue)': 'Graphile, local queue',
+  'bullmq (postgres)': 'BullMQ, PostgreSQL',
+  'bullmq (redis)': 'BullMQ, Redis',
   'PouchDB, batches of 2,000': 'PouchDB, batches',
   'pg-boss (notify)': 'pg-boss',
   'pg-boss (ordered)': 'pg-boss, ordered',
