@@ -79,8 +79,8 @@ class Library:
             await settle(service.run_step(action, StepCall(id, "s", first, 1)))
         await settle(service.run_step(action, StepCall(id, "s", self.place, 1)))
 
-    async def once(self, db, key, work):
-        return await settle(self.api.once(db, key, self.function(work)))
+    async def once(self, db, key, work, **options):
+        return await settle(self.api.once(db, key, self.function(work), **options))
 
     @asynccontextmanager
     async def transaction(self):

@@ -430,10 +430,10 @@ async def test_does_not_report_success_after_a_caught_error_of_the_database(lib)
 async def test_calls_in_a_loop_each_have_their_effect(lib):
     async def work(db):
         for id in (1, 2, 2):
-            await lib.once(db, f"inner {id}", partial(lib.insert, db, id))
+            await lib.once(db, f"inner {id}", partial(lib.insert, db, id), input=id)
             await settle(lib.api.publish(db, "t", "e", {"id": uuid.uuid4()}, key="k"))
         with raises("IDEMPOTENCY_KEY_REUSED"):
-            await settle(lib.api.once(db, "inner 1", print, input="another"))
+            await lib.once(db, "inner 1", partial(lib.insert, db, 3), input="another")
 
     for _ in range(2):
         await lib.run(work)
