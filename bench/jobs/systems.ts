@@ -54,7 +54,7 @@ function onHoldfast(limits: object): Open {
   }
 }
 
-/** The other queues have no transaction of their own for a job, so a repeated job repeats its write. */
+/** The other queues give a job no transaction, so a repeated job repeats its write. */
 function withWrite({ url, connections, writes }: Setup, work: Work): Work {
   if (!writes) return work
   const pool = openPool(url, connections)

@@ -1,5 +1,5 @@
 /**
- * Tests which schedules the first pass of `holdfast hunt` runs, how many, and what it tells the user meanwhile.
+ * Tests which schedules the first pass of `holdfast hunt` runs, how many, and what it prints while it runs.
  * @module-tag slow
  */
 import { readFileSync, writeFileSync } from 'node:fs'

@@ -56,7 +56,7 @@ export interface PositionedRow {
 /** The maximum number of SELECTs in one UNION. SQLite allows 500, and each SELECT adds planning time. */
 export const RANGES_MAX = 200
 const SEARCH_BYTES_MAX = 16 * 1024 * 1024
-/** `redact` runs on each searched row, and blocks the application's event loop meanwhile. */
+/** `redact` runs on each searched row, and blocks the application's event loop while it runs. */
 const REDACTED_SEARCH_MAX = 2_500
 
 function positionOf({ at_ms, id }: PositionedRow): ScanPosition {

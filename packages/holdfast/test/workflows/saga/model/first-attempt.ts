@@ -5,7 +5,7 @@
 import type { Model, Move } from './explore.ts'
 
 export interface FirstAttemptRules {
-  /** Whoever takes a held job from its runner adds the call's row. */
+  /** A statement that takes a held job from its runner adds the call's row. */
   readonly releaseAddsRow: boolean
   /** A stop parks the job only before the attempt, or after its outcome is recorded. */
   readonly stopAwaitsOutcome: boolean
