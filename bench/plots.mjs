@@ -7,37 +7,37 @@ rows.push(...growth.map((row) => ({ bench: 'growth', ...row })))
 
 /** For each file: the benchmark, its metric and the title. */
 const PLOTS = {
-  'messages-live': ['messages', 'live perSecond', 'Publish and handle messages'],
-  'messages-drain': ['messages', 'drain perSecond', 'Drain a backlog of messages'],
-  'messages-latency': ['messages', 'latency p50', 'Median latency, one message a second'],
-  'messages-idle': ['messages', 'idle statements', 'Statements of 13 idle consumers', 'lower'],
-  'snapshot-first': ['growth', 'snapshot, first events', 'An event on a fresh database', 'lower'],
-  'snapshot-last': ['growth', 'snapshot, last events', 'After 60,000 events under a snapshot', 'lower'],
-  'sagas-empty': ['saga', '3 trivial steps, 64 at a time', 'Sagas of 3 empty steps, 64 at a time'],
-  'sagas-single': ['saga', '3 trivial steps, 1 at a time', 'Sagas of 3 empty steps, 1 at a time'],
-  'sagas-rows': ['saga', '3 row steps, 64 at a time', 'Sagas of 3 writing steps, 64 at a time'],
-  'jobs-fleet-4': ['jobs', 'fleet of 4, 0 ms added', '4 jobs of 2 s on 4 workers'],
-  'jobs-fleet-8': ['jobs', 'fleet of 8, 0 ms added', '8 jobs of 2 s on 8 workers'],
-  'jobs-fleet-24': ['jobs', 'fleet of 24, 0 ms added', '24 jobs of 2 s on 24 workers'],
-  'jobs-fleet-24-distant': ['jobs', 'fleet of 24, 2 ms added', '24 workers, 2 ms per round trip'],
-  'jobs-backlog': ['jobs', 'backlog, 0 ms added', 'A backlog of empty jobs'],
-  'jobs-backlog-distant': ['jobs', 'backlog, 2 ms added', 'A backlog, 2 ms per round trip'],
-  'jobs-kinds': ['jobs', 'three kinds', 'A backlog of three kinds'],
-  'jobs-single': ['jobs', 'single starts', 'Jobs that are started one by one'],
-  'jobs-write': ['jobs', 'one write each', 'A backlog of jobs that write a row'],
-  'jobs-cpu': ['jobs', 'backlog: cpu', 'Processor time of an empty job'],
-  'locks-redis': ['locks', 'redis, uncontended', 'Locks in Redis, 1 client'],
-  'locks-redis-contended': ['locks', 'redis, 16 contenders', 'Locks in Redis, 16 contenders'],
-  'locks-redis-p99': ['locks', 'redis, 16 contenders, wait p99', 'p99 wait in Redis, 16 contenders'],
-  'locks-redis-wait': ['locks', 'redis, 16 contenders, longest wait', 'Longest wait in Redis, 16 contenders'],
-  'locks-postgres': ['locks', 'postgres, uncontended', 'Locks in PostgreSQL, 1 client'],
-  'locks-postgres-contended': ['locks', 'postgres, 16 contenders', 'Locks in PostgreSQL, 16 contenders'],
-  'two-phase-single': ['two-phase', 'two-phase, 1 at a time', 'Two-phase commits, 1 at a time'],
-  'two-phase-many': ['two-phase', 'two-phase, 16 at a time', 'Two-phase commits, 16 at a time'],
-  'replicas-first-time': ['replicas', 'first sync: time', 'First sync of 100,000 records'],
-  'replicas-first-memory': ['replicas', 'first sync: memory', 'Memory of a first sync'],
-  'replicas-changes-time': ['replicas', '100 changes: time', 'A pull of 100 changes'],
-  'replicas-idle-time': ['replicas', 'idle: time', 'A pull without changes'],
+  'messages/live': ['messages', 'live perSecond', 'Publish and handle messages'],
+  'messages/drain': ['messages', 'drain perSecond', 'Drain a backlog of messages'],
+  'messages/latency': ['messages', 'latency p50', 'Median latency, one message a second'],
+  'messages/idle': ['messages', 'idle statements', 'Statements of 13 idle consumers', 'lower'],
+  'snapshot/first': ['growth', 'snapshot, first events', 'An event on a fresh database', 'lower'],
+  'snapshot/last': ['growth', 'snapshot, last events', 'After 60,000 events under a snapshot', 'lower'],
+  'sagas/empty': ['saga', '3 trivial steps, 64 at a time', 'Sagas of 3 empty steps, 64 at a time'],
+  'sagas/single': ['saga', '3 trivial steps, 1 at a time', 'Sagas of 3 empty steps, 1 at a time'],
+  'sagas/rows': ['saga', '3 row steps, 64 at a time', 'Sagas of 3 writing steps, 64 at a time'],
+  'jobs/fleet-4': ['jobs', 'fleet of 4, 0 ms added', '4 jobs of 2 s on 4 workers'],
+  'jobs/fleet-8': ['jobs', 'fleet of 8, 0 ms added', '8 jobs of 2 s on 8 workers'],
+  'jobs/fleet-24': ['jobs', 'fleet of 24, 0 ms added', '24 jobs of 2 s on 24 workers'],
+  'jobs/fleet-24-distant': ['jobs', 'fleet of 24, 2 ms added', '24 workers, 2 ms per round trip'],
+  'jobs/backlog': ['jobs', 'backlog, 0 ms added', 'A backlog of empty jobs'],
+  'jobs/backlog-distant': ['jobs', 'backlog, 2 ms added', 'A backlog, 2 ms per round trip'],
+  'jobs/kinds': ['jobs', 'three kinds', 'A backlog of three kinds'],
+  'jobs/single': ['jobs', 'single starts', 'Jobs that are started one by one'],
+  'jobs/write': ['jobs', 'one write each', 'A backlog of jobs that write a row'],
+  'jobs/cpu': ['jobs', 'backlog: cpu', 'Processor time of an empty job'],
+  'locks/redis': ['locks', 'redis, uncontended', 'Locks in Redis, 1 client'],
+  'locks/redis-contended': ['locks', 'redis, 16 contenders', 'Locks in Redis, 16 contenders'],
+  'locks/redis-p99': ['locks', 'redis, 16 contenders, wait p99', 'p99 wait in Redis, 16 contenders'],
+  'locks/redis-wait': ['locks', 'redis, 16 contenders, longest wait', 'Longest wait in Redis, 16 contenders'],
+  'locks/postgres': ['locks', 'postgres, uncontended', 'Locks in PostgreSQL, 1 client'],
+  'locks/postgres-contended': ['locks', 'postgres, 16 contenders', 'Locks in PostgreSQL, 16 contenders'],
+  'two-phase/single': ['two-phase', 'two-phase, 1 at a time', 'Two-phase commits, 1 at a time'],
+  'two-phase/many': ['two-phase', 'two-phase, 16 at a time', 'Two-phase commits, 16 at a time'],
+  'replicas/first-time': ['replicas', 'first sync: time', 'First sync of 100,000 records'],
+  'replicas/first-memory': ['replicas', 'first sync: memory', 'Memory of a first sync'],
+  'replicas/changes-time': ['replicas', '100 changes: time', 'A pull of 100 changes'],
+  'replicas/idle-time': ['replicas', 'idle: time', 'A pull without changes'],
 }
 
 /** For each unit that is not a rate: its name. Less of it is better. */
@@ -73,7 +73,6 @@ const LABELS = {
 /** Two plots fit side by side in a page, and one fits on a phone. */
 const [WIDTH, MARGIN, BAR_LEFT, BAR_WIDTH, TOP, ROW] = [336, 14, 138, 135, 56, 24]
 
-mkdirSync(new URL('../docs/images/bench', import.meta.url), { recursive: true })
 for (const [file, [bench, metric, title, better]] of Object.entries(PLOTS)) {
   if (!rows.some((row) => row.bench === bench)) {
     console.error(`${file}.svg is not drawn; run "npm run bench -- ${bench} --save"`)
@@ -81,7 +80,9 @@ for (const [file, [bench, metric, title, better]] of Object.entries(PLOTS)) {
   }
   const bars = rows.filter((row) => row.bench === bench && row.metric === metric)
   if (bars.length === 0) throw new Error(`results.json has no "${metric}" of the benchmark ${bench}`)
-  writeFileSync(new URL(`../docs/images/bench/${file}.svg`, import.meta.url), draw(title, bars, better))
+  const path = new URL(`../docs/images/bench/${file}.svg`, import.meta.url)
+  mkdirSync(new URL('.', path), { recursive: true })
+  writeFileSync(path, draw(title, bars, better))
 }
 
 function draw(title, bars, better = bars[0].unit in COSTS ? 'lower' : 'higher') {
