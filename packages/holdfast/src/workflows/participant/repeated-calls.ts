@@ -7,7 +7,7 @@ import type { StepCall } from './step.ts'
 export const runningAttempt = sharedByCopies('attempts', () => new AsyncLocalStorage<object>())
 
 /** The path and input of each call that an attempt has sent and that has not failed. */
-const sentBy = new WeakMap<object, Map<string, string>>()
+const sentBy = sharedByCopies('attempts.sent', () => new WeakMap<object, Map<string, string>>())
 
 /**
  * A barrier knows a call by its saga, step and phase. It would take a different call under the same names for a duplicate, and skip it.

@@ -16,6 +16,7 @@ export async function bundled<Exports>(contents: string): Promise<Exports> {
     ...MINIFIED,
     stdin,
     format: 'cjs',
+    target: 'node20',
     write: false,
     tsconfig: `${ROOT}tsconfig.json`,
   })
