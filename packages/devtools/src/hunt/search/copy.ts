@@ -60,6 +60,8 @@ const PILE = 3
 const STUCK_MS = 100
 /** The bounds of the silence after which a request counts as waiting for a lock in another server. */
 const OUTSIDE_LOCK_MS = { min: 400, max: 5_000 }
+/** After an uncaught error, a request that is silent for so long will not answer. */
+const SILENT_MS = 500
 const BACKLOG_MS = 20
 const DRAIN_MS = 5_000
 const OPENS: readonly StatementKind[] = ['begin', 'set transaction', 'savepoint', 'commit', 'rollback']
@@ -94,6 +96,8 @@ export class Copy implements ProxyHandler {
   readonly #parked: (() => void)[] = []
   /** The number of messages that are being handled, except for the parked ones. */
   #busy = 0
+  /** When the last message was answered. */
+  #repliedMs = 0
   readonly #wakers: (() => void)[] = []
 
   get isServing(): boolean {
@@ -110,6 +114,7 @@ export class Copy implements ProxyHandler {
       await this.#handle(session, group)
     } finally {
       this.#busy -= 1
+      this.#repliedMs = performance.now()
       if (session.getTransactionStatus() === 'I') this.#units.delete(session)
       this.#wake()
     }
@@ -195,6 +200,13 @@ export class Copy implements ProxyHandler {
       this.#relay = undefined
       for (const session of open()) await this.closing(session)
     }
+  }
+
+  /** Resolves when the application has neither sent a statement nor waited for one for `SILENT_MS`. */
+  async untilSilent(): Promise<void> {
+    const beganMs = performance.now()
+    while (this.#busy > 0 || performance.now() - Math.max(beganMs, this.#repliedMs) < SILENT_MS)
+      await delay(50)
   }
 
   /** Call this after ending the application's transactions from outside. */

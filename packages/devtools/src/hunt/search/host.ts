@@ -241,6 +241,7 @@ class RunningCopy implements Server {
           const own = [...launched.proxy.sessions].filter(({ login }) => login.owner === channel())
           this.operations.set(key, await reader.read(own).finally(() => reader.close()))
         },
+        silence: () => this.copy.untilSilent(),
         claim: ({ key, cache }: Record<'key' | 'cache', string>) => void this.copy.cacheKeys.set(key, cache),
         outside: (target: string) => {
           if (this.copy.isServing || this.guest.copy.isServing) this.#blocked.add(target)

@@ -205,3 +205,26 @@ it("reports status 500 for a duplicate, even if the error shows the winner's gen
   })
   expect(await hunt()).toMatchObject({ code: 1, out: expect.stringContaining('status 500 instead of 409') })
 })
+
+it('takes an uncaught error for a server error, unless the request still answers', async () => {
+  const { hunt } = await application('create table tag (name text unique); create table poll (votes int)', {
+    routes: {
+      // As in Express 4, nobody catches the error of the handler.
+      'POST /tags': `
+        if ((await q("select from tag where name = 'a'")).length > 0) return [409]
+        await new Promise((resolve) => void q("insert into tag (name) values ('a')").then(resolve))`,
+      'POST /vote': `
+        void Promise.reject(new Error('the mail server is down'))
+        await q('select votes from poll')
+        await q('update poll set votes = votes + 1')`,
+    },
+    client: `process.on('unhandledRejection', () => {})
+      await q('delete from tag; delete from poll; insert into poll values (0)')
+      for (const route of Object.keys(routes)) await send(route)`,
+  })
+  const { out, all } = await hunt('--json --no-remedies')
+  expect(lines(JSON.parse(out).races), all).toEqual([
+    expect.stringMatching(/^POST \/tags: [AB] returned status 500 instead of 409$/),
+  ])
+  expect(JSON.parse(out).notSearched).toEqual([])
+})

@@ -37,6 +37,7 @@ const { setTimeout: delay } = promises
 export function awaitEntry(adapter: Adapter, entry: StopCondition): void {
   const { channel, handlers } = adapter
   const context = new AsyncLocalStorage<'call' | 'search'>()
+  const responses = new AsyncLocalStorage<http.ServerResponse>()
   const operations = new Map<string, () => unknown>()
   let phase: 'running' | 'serving' | 'paused' = 'running'
   let server: Server | undefined
@@ -44,10 +45,21 @@ export function awaitEntry(adapter: Adapter, entry: StopCondition): void {
   /** The number of requests and operations of the search that are in flight. */
   let searching = 0
 
+  /** Express 4 never answers if an async handler throws. Outside the search, that error would end the process. */
+  const failRequest = async (): Promise<void> => {
+    const response = responses.getStore()
+    if (response === undefined || response.writableEnded) return
+    // The error may come from work that the handler does not await. The handler then still answers.
+    await channel.call('silence').catch(() => {})
+    if (response.writableEnded) return
+    response.statusCode = 500
+    response.end('the request has ended with an uncaught error')
+  }
+
   const stop = (next: typeof phase): void => {
     phase = next
     for (const event of ['uncaughtException', 'unhandledRejection'])
-      process.removeAllListeners(event).on(event, () => {})
+      process.removeAllListeners(event).on(event, failRequest)
     wrap(
       UdpSocket.prototype,
       'send',
@@ -59,7 +71,7 @@ export function awaitEntry(adapter: Adapter, entry: StopCondition): void {
   const door = http.createServer({ keepAliveTimeout: 0 }, (request, response) => {
     searching += 1
     response.once('close', () => (searching -= 1))
-    context.run('search', () => server?.emit('request', request, response))
+    responses.run(response, () => context.run('search', () => server?.emit('request', request, response)))
   })
   handlers.run = async ({ key, lane }: { key: string; lane: Lane }) => {
     const run = () => context.run('search', withBody, operations.get(key) as () => unknown)
