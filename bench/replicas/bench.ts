@@ -4,10 +4,12 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Bench } from '../lib/bench.ts'
-import { atMost, pairedRatio, type Sample, toRows } from '../lib/report.ts'
+import { atMost, median, pairedRatio, type Sample, toRows } from '../lib/report.ts'
 import type { Command, Usage } from './member.ts'
 
 const PEERS = ['PouchDB', 'PouchDB, batches of 2,000']
+/** A short exchange varies by a factor of two, so each round reports the median of so many. */
+const EXCHANGES = 9
 
 /**
  * Pulls 100,000 records over HTTP, then 100 changes, then nothing. Holdfast stores them in SQLite, and PouchDB in
@@ -35,7 +37,7 @@ export const bench: Bench = {
         atMost(
           `${metric}, to the best PouchDB`,
           pairedRatio(samples, metric, 'Holdfast', PEERS, 'lowest'),
-          /^(idle|100 changes): time$/.test(metric) ? 1.5 : 1,
+          /^(idle|100 changes): time/.test(metric) ? 1.5 : 1,
         ),
       ),
     }
@@ -73,14 +75,19 @@ async function measure(system: string, folder: string, records: number): Promise
   for (let n = 0; n < records; n += 1_000)
     await source.ask({ run: 'write', keys: Array.from({ length: 1_000 }, (_, i) => n + i), edition: 1 })
   const samples = await pull('first sync')
-  await source.ask({
-    run: 'write',
-    keys: Array.from({ length: 100 }, (_, i) => (i * records) / 100),
-    edition: 2,
-  })
-  samples.push(...(await pull('100 changes')), ...(await pull('idle')))
+  const exchanges: Sample[][] = []
+  for (let n = 0; n < EXCHANGES; n++) {
+    const keys = Array.from({ length: 100 }, (_, i) => (i * records) / 100 + n)
+    await source.ask({ run: 'write', keys, edition: 2 })
+    exchanges.push([...(await pull('100 changes')), ...(await pull('idle'))])
+  }
+  for (const [at, first] of (exchanges[0] as Sample[]).entries()) {
+    samples.push({ ...first, value: median(exchanges.map((one) => (one[at] as Sample).value)) })
+    if (first.metric.endsWith(': time')) samples.push({ ...first, metric: `${first.metric} of the first` })
+  }
   const count = (edition: number) => target.ask<number>({ run: 'count', edition })
-  const lost = Math.max(0, records - 100 - (await count(1))) + 100 - (await count(2))
+  const changed = 100 * EXCHANGES
+  const lost = Math.max(0, records - changed - (await count(1))) + changed - (await count(2))
   return samples.map((sample) => ({ ...sample, lost }))
 }
 

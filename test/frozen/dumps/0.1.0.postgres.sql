@@ -896,238 +896,238 @@ INSERT INTO holdfast.holdfast_consumer VALUES
 	('tickets', 'kitchen', 'kitchen', 0, NULL, NULL),
 	('replies', 'sagas', 'sagas', 0, NULL, NULL);
 INSERT INTO holdfast.holdfast_dead_letter VALUES
-	('026e65c1-64f5-4181-bbd0-08bb6c852875', 'inbox/billing', 7, 1, 0, NULL, 0, 1798584193460, 1798584192869, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+	('453da658-1661-4552-82d7-a331214c8ce4', 'inbox/billing', 7, 1, 0, NULL, 0, 1798590544116, 1798590543526, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 INSERT INTO holdfast.holdfast_fence VALUES
-	('import', 1798584193944000, 'host:25483:8:4ed03acf-28aa/1');
+	('import', 1798590544487000, 'host:25162:8:62d5d748-a2c6/1');
 INSERT INTO holdfast.holdfast_heartbeat VALUES
-	('3fb8a90c-26e3-446b-8b98-004933fa23e3', 1, 1798584202429, 10000),
-	('34b95aee-1ec7-4222-a239-2e6d57a851f1', 4, 1798584203113, 10000),
-	('f7af838f-6a6d-4abc-92b2-08053d6e9b03', 4, 1798584204008, 10000);
+	('6270bcdb-1b1b-4ebc-8e67-37bb36add322', 1, 1798590553089, 10000),
+	('f701aa92-113d-45a0-a00b-1a0a421c6028', 3, 1798590553697, 10000),
+	('43e14cac-cb0f-448d-b84e-eae90b3a5dee', 4, 1798590554556, 10000);
 INSERT INTO holdfast.holdfast_history VALUES
-	(1798584180000, '', 4, 5, 659),
-	(1798584180000, 'inbox/billing/orders', 1, 2, 659),
-	(1798584180000, 'inbox/kitchen/tickets', 2, 0, 0),
-	(1798584180000, 'inbox/mail/orders', 0, 0, 659),
-	(1798584180000, 'saga/checkout', 1, 3, 0);
+	(1798590540000, '', 4, 5, 638),
+	(1798590540000, 'inbox/billing/orders', 1, 2, 638),
+	(1798590540000, 'inbox/kitchen/tickets', 2, 0, 0),
+	(1798590540000, 'inbox/mail/orders', 0, 0, 638),
+	(1798590540000, 'saga/checkout', 1, 3, 0);
 INSERT INTO holdfast.holdfast_id_counter VALUES
 	('ids', 1, 4096);
 INSERT INTO holdfast.holdfast_idempotency_record VALUES
-	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798584192850, 315360000000),
-	('inbox/kitchen', 'cancelled~5sp5vgtyq/cook:do', 'tickets', 1, NULL, 1798584193418, 604800000),
-	('inbox/kitchen', 'asking~tlj4xshgs/cook:do', 'tickets', 1, NULL, 1798584193420, 604800000),
-	('participant/messages', 'cancelled~5sp5vgtyq', '', 0, NULL, 1798584193420, 315360000000),
-	('participant/messages', 'cancelled~5sp5vgtyq', 'cook/do', 0, NULL, 1798584193420, 315360000000),
-	('participant/messages', 'asking~tlj4xshgs', '', 0, NULL, 1798584193426, 315360000000),
-	('participant/messages', 'asking~tlj4xshgs', 'cook/do', 0, NULL, 1798584193426, 315360000000),
-	('inbox/billing', 'handled', 'orders', 1, NULL, 1798584193440, 315360000000),
-	('inbox/billing', 'dead', 'orders', 1, NULL, 1798584193454, 315360000000);
+	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798590543507, 315360000000),
+	('inbox/billing', 'handled', 'orders', 1, NULL, 1798590544108, 315360000000),
+	('inbox/billing', 'dead', 'orders', 1, NULL, 1798590544114, 315360000000),
+	('inbox/kitchen', 'asking~1ke18molqr/cook:do', 'tickets', 1, NULL, 1798590544124, 604800000),
+	('participant/messages', 'asking~1ke18molqr', '', 0, NULL, 1798590544130, 315360000000),
+	('participant/messages', 'asking~1ke18molqr', 'cook/do', 0, NULL, 1798590544130, 315360000000),
+	('inbox/kitchen', 'cancelled~4cmt0qgar/cook:do', 'tickets', 1, NULL, 1798590544150, 604800000),
+	('participant/messages', 'cancelled~4cmt0qgar', '', 0, NULL, 1798590544152, 315360000000),
+	('participant/messages', 'cancelled~4cmt0qgar', 'cook/do', 0, NULL, 1798590544152, 315360000000);
 INSERT INTO holdfast.holdfast_inbox_parked VALUES
-	('inbox/billing', 'orders', 1, 'key parked', 1798584193320001, 2, 1798584193074, 1798658502525, '1798584192870', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
-	('inbox/billing', 'orders', 1, 'key parked', 1798584193320002, 1, 1798584193074, 1798584193488, '1798584192872', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
+	('inbox/billing', 'orders', 1, 'key parked', 1798590543775001, 2, 1798590543671, 1798641412668, '1798590543528', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
+	('inbox/billing', 'orders', 1, 'key parked', 1798590543775002, 1, 1798590543671, 1798590544146, '1798590543529', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
 INSERT INTO holdfast.holdfast_inbox_session VALUES
-	('inbox/billing/orders', 4, 'host:25483:11:4ed03acf-28aa'),
-	('inbox/billing/orders', 2, 'host:25483:11:4ed03acf-28aa'),
-	('inbox/billing/orders', 0, 'host:25483:11:4ed03acf-28aa'),
-	('inbox/billing/orders', 5, 'host:25483:11:4ed03acf-28aa'),
-	('inbox/billing/orders', 3, 'host:25483:11:4ed03acf-28aa'),
-	('inbox/billing/orders', 1, 'host:25483:11:4ed03acf-28aa'),
-	('inbox/billing/orders', 6, 'host:25483:11:4ed03acf-28aa'),
-	('inbox/billing/orders', 7, 'host:25483:11:4ed03acf-28aa'),
-	('inbox/sagas/replies', 0, 'host:25483:13:4ed03acf-28aa'),
-	('inbox/sagas/replies', 2, 'host:25483:13:4ed03acf-28aa'),
-	('inbox/sagas/replies', 7, 'host:25483:13:4ed03acf-28aa'),
-	('inbox/sagas/replies', 5, 'host:25483:13:4ed03acf-28aa'),
-	('inbox/sagas/replies', 3, 'host:25483:13:4ed03acf-28aa'),
-	('inbox/sagas/replies', 1, 'host:25483:13:4ed03acf-28aa'),
-	('inbox/sagas/replies', 4, 'host:25483:13:4ed03acf-28aa'),
-	('inbox/kitchen/tickets', 0, 'host:25483:12:4ed03acf-28aa'),
-	('inbox/sagas/replies', 6, 'host:25483:13:4ed03acf-28aa'),
-	('inbox/kitchen/tickets', 2, 'host:25483:12:4ed03acf-28aa'),
-	('inbox/kitchen/tickets', 3, 'host:25483:12:4ed03acf-28aa'),
-	('inbox/kitchen/tickets', 1, 'host:25483:12:4ed03acf-28aa'),
-	('inbox/kitchen/tickets', 4, 'host:25483:12:4ed03acf-28aa'),
-	('inbox/kitchen/tickets', 5, 'host:25483:12:4ed03acf-28aa'),
-	('inbox/kitchen/tickets', 6, 'host:25483:12:4ed03acf-28aa'),
-	('inbox/kitchen/tickets', 7, 'host:25483:12:4ed03acf-28aa');
+	('inbox/sagas/replies', 0, 'host:25162:13:62d5d748-a2c6'),
+	('inbox/sagas/replies', 2, 'host:25162:13:62d5d748-a2c6'),
+	('inbox/sagas/replies', 5, 'host:25162:13:62d5d748-a2c6'),
+	('inbox/sagas/replies', 3, 'host:25162:13:62d5d748-a2c6'),
+	('inbox/sagas/replies', 6, 'host:25162:13:62d5d748-a2c6'),
+	('inbox/sagas/replies', 1, 'host:25162:13:62d5d748-a2c6'),
+	('inbox/sagas/replies', 4, 'host:25162:13:62d5d748-a2c6'),
+	('inbox/sagas/replies', 7, 'host:25162:13:62d5d748-a2c6'),
+	('inbox/kitchen/tickets', 0, 'host:25162:12:62d5d748-a2c6'),
+	('inbox/kitchen/tickets', 1, 'host:25162:12:62d5d748-a2c6'),
+	('inbox/kitchen/tickets', 2, 'host:25162:12:62d5d748-a2c6'),
+	('inbox/kitchen/tickets', 3, 'host:25162:12:62d5d748-a2c6'),
+	('inbox/kitchen/tickets', 4, 'host:25162:12:62d5d748-a2c6'),
+	('inbox/kitchen/tickets', 5, 'host:25162:12:62d5d748-a2c6'),
+	('inbox/kitchen/tickets', 7, 'host:25162:12:62d5d748-a2c6'),
+	('inbox/kitchen/tickets', 6, 'host:25162:12:62d5d748-a2c6'),
+	('inbox/billing/orders', 0, 'host:25162:11:62d5d748-a2c6'),
+	('inbox/billing/orders', 3, 'host:25162:11:62d5d748-a2c6'),
+	('inbox/billing/orders', 2, 'host:25162:11:62d5d748-a2c6'),
+	('inbox/billing/orders', 4, 'host:25162:11:62d5d748-a2c6'),
+	('inbox/billing/orders', 1, 'host:25162:11:62d5d748-a2c6'),
+	('inbox/billing/orders', 6, 'host:25162:11:62d5d748-a2c6'),
+	('inbox/billing/orders', 5, 'host:25162:11:62d5d748-a2c6'),
+	('inbox/billing/orders', 7, 'host:25162:11:62d5d748-a2c6');
 INSERT INTO holdfast.holdfast_lease VALUES
-	('drained', 'inbox/mail/orders', 'drain', 1, 1798584192814, 600000, NULL),
-	('drained', 'outbox/default', 'drain', 1, 1798584192814, 600000, NULL),
-	('inbox/mail/orders', '2', 'host:25483:2:4ed03acf-28aa', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '0', 'host:25483:2:4ed03acf-28aa', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '1', 'host:25483:2:4ed03acf-28aa', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '4', 'host:25483:2:4ed03acf-28aa', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '5', 'host:25483:2:4ed03acf-28aa', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '3', 'host:25483:2:4ed03acf-28aa', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '6', 'host:25483:2:4ed03acf-28aa', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '7', 'host:25483:2:4ed03acf-28aa', 1, 0, 10000, NULL),
-	('inbox/kitchen/tickets/members', 'host:25483:12:4ed03acf-28aa', 'host:25483:12:4ed03acf-28aa', 1, 1798584204009, 10000, NULL),
-	('inbox/kitchen/tickets', '0', 'host:25483:12:4ed03acf-28aa', 2, 1798584204034, 10000, NULL),
-	('inbox/kitchen/tickets', '1', 'host:25483:12:4ed03acf-28aa', 2, 1798584204034, 10000, NULL),
-	('inbox/kitchen/tickets', '2', 'host:25483:12:4ed03acf-28aa', 2, 1798584204034, 10000, NULL),
-	('inbox/kitchen/tickets', '3', 'host:25483:12:4ed03acf-28aa', 2, 1798584204034, 10000, NULL),
-	('inbox/kitchen/tickets', '4', 'host:25483:12:4ed03acf-28aa', 2, 1798584204034, 10000, NULL),
-	('inbox/kitchen/tickets', '5', 'host:25483:12:4ed03acf-28aa', 2, 1798584204034, 10000, NULL),
-	('inbox/kitchen/tickets', '6', 'host:25483:12:4ed03acf-28aa', 2, 1798584204034, 10000, NULL),
-	('drained', 'inbox/billing/orders', 'drain', 1, 1798584193740, 600000, NULL),
-	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798584193740, 600000, NULL),
-	('drained', 'inbox/sagas/replies', 'drain', 1, 1798584193740, 600000, NULL),
-	('drained', 'saga/checkout', 'drain', 1, 1798584193740, 600000, NULL),
-	('drained', 'saga/child', 'drain', 1, 1798584193740, 600000, NULL),
-	('drained', 'saga/index', 'drain', 1, 1798584193740, 600000, NULL),
-	('drained', 'saga/report', 'drain', 1, 1798584193740, 600000, NULL),
-	('drained', 'schedule/report', 'drain', 1, 1798584193740, 600000, NULL),
-	('inbox/billing/orders/members', 'host:25483:11:4ed03acf-28aa', 'host:25483:11:4ed03acf-28aa', 1, 1798584203991, 10000, NULL),
-	('outbox/default', 'mover', 'host:25483:10:4ed03acf-28aa', 1, 1798584203993, 10000, 'f7af838f-6a6d-4abc-92b2-08053d6e9b03'),
-	('outbox/default/members', 'host:25483:10:4ed03acf-28aa', 'host:25483:10:4ed03acf-28aa', 1, 1798584203993, 10000, 'f7af838f-6a6d-4abc-92b2-08053d6e9b03'),
-	('inbox/billing/orders', '0', 'host:25483:11:4ed03acf-28aa', 2, 1798584203996, 10000, NULL),
-	('inbox/billing/orders', '1', 'host:25483:11:4ed03acf-28aa', 2, 1798584203996, 10000, NULL),
-	('inbox/billing/orders', '2', 'host:25483:11:4ed03acf-28aa', 2, 1798584203996, 10000, NULL),
-	('inbox/billing/orders', '3', 'host:25483:11:4ed03acf-28aa', 2, 1798584203996, 10000, NULL),
-	('inbox/billing/orders', '4', 'host:25483:11:4ed03acf-28aa', 2, 1798584203996, 10000, NULL),
-	('inbox/billing/orders', '5', 'host:25483:11:4ed03acf-28aa', 2, 1798584203996, 10000, NULL),
-	('inbox/billing/orders', '6', 'host:25483:11:4ed03acf-28aa', 2, 1798584203996, 10000, NULL),
-	('inbox/billing/orders', '7', 'host:25483:11:4ed03acf-28aa', 2, 1798584203996, 10000, NULL),
-	('saga-runners/members', 'host:25483:9:4ed03acf-28aa', 'host:25483:9:4ed03acf-28aa', 1, 1798584204008, 10000, 'f7af838f-6a6d-4abc-92b2-08053d6e9b03'),
-	('inbox/kitchen/tickets', '7', 'host:25483:12:4ed03acf-28aa', 2, 1798584204034, 10000, NULL),
-	('inbox/sagas/replies', '0', 'host:25483:13:4ed03acf-28aa', 2, 1798584204043, 10000, NULL),
-	('inbox/sagas/replies', '1', 'host:25483:13:4ed03acf-28aa', 2, 1798584204043, 10000, NULL),
-	('inbox/sagas/replies', '2', 'host:25483:13:4ed03acf-28aa', 2, 1798584204043, 10000, NULL),
-	('inbox/sagas/replies', '3', 'host:25483:13:4ed03acf-28aa', 2, 1798584204043, 10000, NULL),
-	('inbox/sagas/replies', '4', 'host:25483:13:4ed03acf-28aa', 2, 1798584204043, 10000, NULL),
-	('inbox/sagas/replies', '5', 'host:25483:13:4ed03acf-28aa', 2, 1798584204043, 10000, NULL),
-	('inbox/sagas/replies', '6', 'host:25483:13:4ed03acf-28aa', 2, 1798584204043, 10000, NULL),
-	('inbox/sagas/replies', '7', 'host:25483:13:4ed03acf-28aa', 2, 1798584204043, 10000, NULL),
-	('inbox/sagas/replies/members', 'host:25483:13:4ed03acf-28aa', 'host:25483:13:4ed03acf-28aa', 1, 1798584204038, 10000, NULL);
+	('drained', 'inbox/mail/orders', 'drain', 1, 1798590543461, 600000, NULL),
+	('drained', 'outbox/default', 'drain', 1, 1798590543461, 600000, NULL),
+	('inbox/mail/orders', '0', 'host:25162:2:62d5d748-a2c6', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '1', 'host:25162:2:62d5d748-a2c6', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '2', 'host:25162:2:62d5d748-a2c6', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '4', 'host:25162:2:62d5d748-a2c6', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '5', 'host:25162:2:62d5d748-a2c6', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '3', 'host:25162:2:62d5d748-a2c6', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '6', 'host:25162:2:62d5d748-a2c6', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '7', 'host:25162:2:62d5d748-a2c6', 1, 0, 10000, NULL),
+	('outbox/default/members', 'host:25162:10:62d5d748-a2c6', 'host:25162:10:62d5d748-a2c6', 1, 1798590554537, 10000, NULL),
+	('inbox/kitchen/tickets/members', 'host:25162:12:62d5d748-a2c6', 'host:25162:12:62d5d748-a2c6', 1, 1798590554565, 10000, NULL),
+	('outbox/default', 'mover', 'host:25162:10:62d5d748-a2c6', 1, 1798590554567, 10000, NULL),
+	('inbox/sagas/replies/members', 'host:25162:13:62d5d748-a2c6', 'host:25162:13:62d5d748-a2c6', 1, 1798590554567, 10000, NULL),
+	('inbox/sagas/replies', '0', 'host:25162:13:62d5d748-a2c6', 2, 1798590554576, 10000, NULL),
+	('inbox/billing/orders', '0', 'host:25162:11:62d5d748-a2c6', 2, 1798590554598, 10000, NULL),
+	('inbox/billing/orders', '1', 'host:25162:11:62d5d748-a2c6', 2, 1798590554598, 10000, NULL),
+	('inbox/billing/orders', '2', 'host:25162:11:62d5d748-a2c6', 2, 1798590554598, 10000, NULL),
+	('inbox/billing/orders', '3', 'host:25162:11:62d5d748-a2c6', 2, 1798590554598, 10000, NULL),
+	('inbox/billing/orders', '4', 'host:25162:11:62d5d748-a2c6', 2, 1798590554598, 10000, NULL),
+	('inbox/billing/orders', '5', 'host:25162:11:62d5d748-a2c6', 2, 1798590554598, 10000, NULL),
+	('inbox/billing/orders', '6', 'host:25162:11:62d5d748-a2c6', 2, 1798590554598, 10000, NULL),
+	('inbox/billing/orders', '7', 'host:25162:11:62d5d748-a2c6', 2, 1798590554598, 10000, NULL),
+	('inbox/sagas/replies', '1', 'host:25162:13:62d5d748-a2c6', 2, 1798590554576, 10000, NULL),
+	('inbox/sagas/replies', '2', 'host:25162:13:62d5d748-a2c6', 2, 1798590554576, 10000, NULL),
+	('inbox/sagas/replies', '3', 'host:25162:13:62d5d748-a2c6', 2, 1798590554576, 10000, NULL),
+	('inbox/sagas/replies', '4', 'host:25162:13:62d5d748-a2c6', 2, 1798590554576, 10000, NULL),
+	('inbox/sagas/replies', '5', 'host:25162:13:62d5d748-a2c6', 2, 1798590554576, 10000, NULL),
+	('inbox/sagas/replies', '6', 'host:25162:13:62d5d748-a2c6', 2, 1798590554576, 10000, NULL),
+	('inbox/sagas/replies', '7', 'host:25162:13:62d5d748-a2c6', 2, 1798590554576, 10000, NULL),
+	('drained', 'inbox/billing/orders', 'drain', 1, 1798590544311, 600000, NULL),
+	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798590544311, 600000, NULL),
+	('drained', 'inbox/sagas/replies', 'drain', 1, 1798590544311, 600000, NULL),
+	('drained', 'saga/checkout', 'drain', 1, 1798590544311, 600000, NULL),
+	('drained', 'saga/child', 'drain', 1, 1798590544311, 600000, NULL),
+	('drained', 'saga/index', 'drain', 1, 1798590544311, 600000, NULL),
+	('drained', 'saga/report', 'drain', 1, 1798590544311, 600000, NULL),
+	('drained', 'schedule/report', 'drain', 1, 1798590544311, 600000, NULL),
+	('saga-runners/members', 'host:25162:9:62d5d748-a2c6', 'host:25162:9:62d5d748-a2c6', 1, 1798590554538, 10000, NULL),
+	('inbox/billing/orders/members', 'host:25162:11:62d5d748-a2c6', 'host:25162:11:62d5d748-a2c6', 1, 1798590554564, 10000, NULL),
+	('inbox/kitchen/tickets', '0', 'host:25162:12:62d5d748-a2c6', 2, 1798590554593, 10000, NULL),
+	('inbox/kitchen/tickets', '1', 'host:25162:12:62d5d748-a2c6', 2, 1798590554593, 10000, NULL),
+	('inbox/kitchen/tickets', '2', 'host:25162:12:62d5d748-a2c6', 2, 1798590554593, 10000, NULL),
+	('inbox/kitchen/tickets', '3', 'host:25162:12:62d5d748-a2c6', 2, 1798590554593, 10000, NULL),
+	('inbox/kitchen/tickets', '4', 'host:25162:12:62d5d748-a2c6', 2, 1798590554593, 10000, NULL),
+	('inbox/kitchen/tickets', '5', 'host:25162:12:62d5d748-a2c6', 2, 1798590554593, 10000, NULL),
+	('inbox/kitchen/tickets', '6', 'host:25162:12:62d5d748-a2c6', 2, 1798590554593, 10000, NULL),
+	('inbox/kitchen/tickets', '7', 'host:25162:12:62d5d748-a2c6', 2, 1798590554593, 10000, NULL);
 INSERT INTO holdfast.holdfast_lock VALUES
-	('import', 1798584193944000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:25483:8:4ed03acf-28aa/1", "leftMs": 5000}]', 1798584193944, 499607);
+	('import', 1798590544487000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:25162:8:62d5d748-a2c6/1", "leftMs": 5000}]', 1798590544487, 499609);
 INSERT INTO holdfast.holdfast_outbox VALUES
-	('replica', 6, 0, 7, 1798584194153, NULL, '91fe0149-e1aa-4c94-8012-4ea47a91b062', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2c3f8d456-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798584194134001]],"alive":[["berlin",1798584194134001,{"at":"01a2c3f8d456-0000-berlin","value":"soup"}]]}}', NULL),
-	('default', 9, 1, 8, 1798584194153, NULL, '0abe650d-a492-4fc1-b73d-0b40d82439be', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
+	('replica', 6, 0, 7, 1798590544748, NULL, '3db74d26-b7c4-4ada-97b2-9143f87c0979', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2c459bb5c-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798590544733001]],"alive":[["berlin",1798590544733001,{"at":"01a2c459bb5c-0000-berlin","value":"soup"}]]}}', NULL),
+	('default', 9, 1, 8, 1798590544748, NULL, 'ee47071e-32e0-4445-b7b6-5da0ae85b3e0', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_outbox_floor VALUES
-	('default', 2, '1798584191.9881 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
+	('default', 2, '1798590542.74439 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
 INSERT INTO holdfast.holdfast_outbox_later VALUES
-	(1, 'default', 13, 1798670592876, 1798584192876, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
+	(1, 'default', 13, 1798676943531, 1798590543532, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_queue_group VALUES
-	(136200428278639, 'orders', 'mail', 8),
-	(2277742759278, 'tickets', 'kitchen', 8),
-	(104934712949427, 'replies', 'sagas', 8),
-	(92016665614523, 'orders', 'billing', 8);
+	(19054069848294, 'orders', 'mail', 8),
+	(116511099877907, 'orders', 'billing', 8),
+	(66070647638508, 'replies', 'sagas', 8),
+	(60976408973465, 'tickets', 'kitchen', 8);
 INSERT INTO holdfast.holdfast_queue_head VALUES
 	(1, 6, NULL);
 INSERT INTO holdfast.holdfast_queue_message VALUES
-	(0, 1798584192864, 1798584193074, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
-	(1, 1798584192869, 1798584193074, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
-	(2, 1798584192870, 1798584193074, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
-	(3, 1798584192872, 1798584193074, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
-	(4, 1798584193299, 1798584193322, 11, 0, 'tickets', 'asking~tlj4xshgs/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~tlj4xshgs","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
-	(5, 1798584193341, 1798584193373, 15, 0, 'tickets', 'cancelled~5sp5vgtyq/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~5sp5vgtyq","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+	(0, 1798590543522, 1798590543671, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
+	(1, 1798590543526, 1798590543671, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
+	(2, 1798590543528, 1798590543671, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
+	(3, 1798590543529, 1798590543671, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
+	(4, 1798590544006, 1798590544044, 11, 0, 'tickets', 'asking~1ke18molqr/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~1ke18molqr","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
+	(5, 1798590544029, 1798590544044, 15, 0, 'tickets', 'cancelled~4cmt0qgar/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~4cmt0qgar","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 INSERT INTO holdfast.holdfast_queue_pending VALUES
-	(136200428278639, 0, 1798584193074, 5),
-	(136200428278639, 1, 1798584193074, 7),
-	(136200428278639, 2, 1798584193074, 1),
-	(136200428278639, 3, 1798584193074, 1);
+	(19054069848294, 0, 1798590543671, 5),
+	(19054069848294, 1, 1798590543671, 7),
+	(19054069848294, 2, 1798590543671, 1),
+	(19054069848294, 3, 1798590543671, 1);
 INSERT INTO holdfast.holdfast_queue_topic VALUES
-	('tickets', 0, 0),
+	('orders', 0, 0),
 	('replies', 0, 0),
-	('orders', 0, 0);
+	('tickets', 0, 0);
 INSERT INTO holdfast.holdfast_replica_change VALUES
-	(301, 1, 717087110055);
+	(301, 1, 330858094251);
 INSERT INTO holdfast.holdfast_replica_member VALUES
 	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_replica_record VALUES
-	('cart', 'ada', '[["berlin",1798584194134001]]', '[["berlin",1798584194134001,{"at":"01a2c3f8d456-0000-berlin","value":"soup"}]]', 0, 20686664205384, 69986319659943, 1798584194138, 0);
+	('cart', 'ada', '[["berlin",1798590544733001]]', '[["berlin",1798590544733001,{"at":"01a2c459bb5c-0000-berlin","value":"soup"}]]', 0, 20686664205384, 82794230177451, 1798590544735, 0);
 INSERT INTO holdfast.holdfast_saga VALUES
-	(134407026698327, 1798584192910, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798670592910, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(13883027629029, 1798584192924, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, '11a347ee-e6a2-4d18-ac13-7b7995254c9f', 'index', NULL, NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798670592926, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(219928303304906, 1798584192885, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798670593230, 1798584193236, 1798584193146, 1, 'host:25483:3:4ed03acf-28aa', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(205487166126814, 1798584192894, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798584193249, 1798584193146, 1, 'host:25483:3:4ed03acf-28aa', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(163080258728749, 1798584192892, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798584193292, 1798584193146, 1, 'host:25483:3:4ed03acf-28aa', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(83499492247660, 1798584192897, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798584193298, 1798584193145, 1, 'host:25483:3:4ed03acf-28aa', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(207544105211502, 1798584192895, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798584193340, 1798584193146, 1, 'host:25483:3:4ed03acf-28aa', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(16354520874674, 1798584192899, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798584193341, 1798584193146, 1, 'host:25483:3:4ed03acf-28aa', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(182717611708435, 1798584192903, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798628693753, 1798584193363, 1798584193146, 1, 'host:25483:3:4ed03acf-28aa', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(161058552774653, 1798584192882, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798584193146, 1, 'host:25483:3:4ed03acf-28aa', NULL, 1798584193355, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(118886967301647, 1798584193277, NULL, 163080258728749, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798670593385, 1798584193389, 1798584193381, 1, 'host:25483:3:4ed03acf-28aa', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(252094722876392, 1798584192908, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798584193146, 1, 'host:25483:3:4ed03acf-28aa', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
-	(262967846695297, 1798584192907, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798646785221, 1798584193430, 1798584193146, 1, 'host:25483:3:4ed03acf-28aa', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
-	(70405453515248, 1798584194114, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798584194114, NULL, 1798584194114, 1, 'host:25483:9:4ed03acf-28aa', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(43631010181493, 1798584194143, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798584194143, NULL, 1798584194143, 1, 'host:25483:9:4ed03acf-28aa', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
+	(242375559060269, 1798590543564, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798676943564, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(176262856848122, 1798590543569, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, '8b36c920-999f-4c29-a7d1-e835a2e38e1a', 'index', NULL, NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798676943572, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(267011122976326, 1798590543542, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798676943911, 1798590543921, 1798590543796, 1, 'host:25162:3:62d5d748-a2c6', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(71518344440671, 1798590543547, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798590543922, 1798590543796, 1, 'host:25162:3:62d5d748-a2c6', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(134377252069819, 1798590543546, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798590543946, 1798590543796, 1, 'host:25162:3:62d5d748-a2c6', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(30885288481248, 1798590543926, NULL, 134377252069819, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798676943999, 1798590544005, 1798590543987, 1, 'host:25162:3:62d5d748-a2c6', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(236460765509826, 1798590543549, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798590544005, 1798590543796, 1, 'host:25162:3:62d5d748-a2c6', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(159081951726099, 1798590543551, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798590544001, 1798590543796, 1, 'host:25162:3:62d5d748-a2c6', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(101893655510901, 1798590543555, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798647683649, 1798590544019, 1798590543796, 1, 'host:25162:3:62d5d748-a2c6', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(12274453563651, 1798590543553, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798590544019, 1798590543796, 1, 'host:25162:3:62d5d748-a2c6', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(146804609457342, 1798590543537, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798590543796, 1, 'host:25162:3:62d5d748-a2c6', NULL, 1798590544051, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(136983028105844, 1798590543562, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798590543796, 1, 'host:25162:3:62d5d748-a2c6', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
+	(1032717589613, 1798590543557, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798675695914, 1798590544117, 1798590543796, 1, 'host:25162:3:62d5d748-a2c6', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
+	(130442226930555, 1798590544709, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798590544709, NULL, 1798590544709, 1, 'host:25162:9:62d5d748-a2c6', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(248033060752250, 1798590544740, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798590544740, NULL, 1798590544740, 1, 'host:25162:9:62d5d748-a2c6', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
 INSERT INTO holdfast.holdfast_saga_call VALUES
-	(219928303304906, 1798584193180, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798584193197, NULL),
-	(205487166126814, 1798584193180, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798584193204, NULL),
-	(163080258728749, 1798584193180, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798584193205, NULL),
-	(219928303304906, 1798584193209, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798584193230, NULL),
-	(219928303304906, 1798584193230, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798670593230, 1798584193230, NULL),
-	(161058552774653, 1798584193180, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798584193199, NULL),
-	(205487166126814, 1798584193218, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798584193245, NULL),
-	(163080258728749, 1798584193219, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798584193245, NULL),
-	(163080258728749, 1798584193246, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(83499492247660, 1798584193180, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798584193276, NULL),
-	(16354520874674, 1798584193180, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798584193277, NULL),
-	(161058552774653, 1798584193254, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798584193263, NULL),
-	(207544105211502, 1798584193180, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798584193265, NULL),
-	(83499492247660, 1798584193281, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798584193288, NULL),
-	(83499492247660, 1798584193290, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(207544105211502, 1798584193296, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798584193336, NULL),
-	(16354520874674, 1798584193297, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798584193336, NULL),
-	(16354520874674, 1798584193337, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(182717611708435, 1798584193334, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798584193349}', '[{"phase":"do","beganAtMs":1798584193345,"retryAtMs":1798628693753,"endedAtMs":1798584193346,"worker":"host:25483:3:4ed03acf-28aa","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798628693753, NULL, NULL),
-	(182717611708435, 1798584193180, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798584193324, NULL),
-	(252094722876392, 1798584193180, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798584193431}', '[{"phase":"compensate","beganAtMs":1798584193406,"endedAtMs":1798584193431,"worker":"host:25483:3:4ed03acf-28aa","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798584193344, NULL),
-	(161058552774653, 1798584193263, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, NULL, 1798584193341, NULL),
-	(262967846695297, 1798584193180, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798584193427}', '[{"phase":"compensate","beganAtMs":1798584193391,"retryAtMs":1798646785221,"endedAtMs":1798584193427,"worker":"host:25483:3:4ed03acf-28aa","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798646785221, 1798584193327, NULL),
-	(70405453515248, 1798584194115, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798584194121, NULL),
-	(70405453515248, 1798584194122, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(262967846695297, 1798584193372, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798584193379, NULL),
-	(262967846695297, 1798584193381, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798584193381, NULL),
-	(252094722876392, 1798584193357, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798584193387, NULL),
-	(118886967301647, 1798584193385, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798670593385, 1798584193385, NULL),
-	(252094722876392, 1798584193388, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798584193388, NULL);
+	(146804609457342, 1798590543823, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798590543859, NULL),
+	(134377252069819, 1798590543823, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798590543868, NULL),
+	(71518344440671, 1798590543823, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798590543869, NULL),
+	(267011122976326, 1798590543823, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798590543864, NULL),
+	(267011122976326, 1798590543882, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798590543909, NULL),
+	(134377252069819, 1798590543884, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798590543909, NULL),
+	(71518344440671, 1798590543886, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798590543909, NULL),
+	(146804609457342, 1798590543889, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798590543909, NULL),
+	(267011122976326, 1798590543911, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798676943911, 1798590543911, NULL),
+	(134377252069819, 1798590543912, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(236460765509826, 1798590543823, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798590543947, NULL),
+	(159081951726099, 1798590543823, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798590543964, NULL),
+	(12274453563651, 1798590543823, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798590543972, NULL),
+	(101893655510901, 1798590543823, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798590543991, NULL),
+	(159081951726099, 1798590543975, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798590543988, NULL),
+	(236460765509826, 1798590543963, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798590543999, NULL),
+	(146804609457342, 1798590543912, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, NULL, 1798590544043, NULL),
+	(130442226930555, 1798590544717, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(159081951726099, 1798590543990, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(12274453563651, 1798590543985, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798590544017, NULL),
+	(12274453563651, 1798590544018, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(136983028105844, 1798590544046, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798590544060, NULL),
+	(136983028105844, 1798590544061, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798590544061, NULL),
+	(30885288481248, 1798590543999, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798676943999, 1798590543999, NULL),
+	(101893655510901, 1798590543997, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798590544013}', '[{"phase":"do","beganAtMs":1798590544009,"retryAtMs":1798647683649,"endedAtMs":1798590544010,"worker":"host:25162:3:62d5d748-a2c6","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798647683649, NULL, NULL),
+	(1032717589613, 1798590544033, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798590544053, NULL),
+	(1032717589613, 1798590544054, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798590544054, NULL),
+	(1032717589613, 1798590543823, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798590544105}', '[{"phase":"compensate","beganAtMs":1798590544070,"retryAtMs":1798675695914,"endedAtMs":1798590544104,"worker":"host:25162:3:62d5d748-a2c6","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798675695914, 1798590544026, NULL),
+	(136983028105844, 1798590543823, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798590544106}', '[{"phase":"compensate","beganAtMs":1798590544073,"endedAtMs":1798590544106,"worker":"host:25162:3:62d5d748-a2c6","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798590544037, NULL),
+	(130442226930555, 1798590544710, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798590544715, NULL);
 INSERT INTO holdfast.holdfast_saga_runner VALUES
 	('checkout', '', NULL, '{"concurrencyPerWorker":10}'),
 	('child', '', NULL, '{"concurrencyPerWorker":10}'),
 	('index', '', NULL, '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
 	('report', '', 'schedule', '{"concurrencyPerWorker":10}'),
-	('checkout', 'host:25483:9:4ed03acf-28aa', NULL, '{"concurrencyPerWorker":10}'),
-	('child', 'host:25483:9:4ed03acf-28aa', NULL, '{"concurrencyPerWorker":10}'),
-	('index', 'host:25483:9:4ed03acf-28aa', NULL, '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
-	('report', 'host:25483:9:4ed03acf-28aa', 'schedule', '{"concurrencyPerWorker":10}');
+	('checkout', 'host:25162:9:62d5d748-a2c6', NULL, '{"concurrencyPerWorker":10}'),
+	('child', 'host:25162:9:62d5d748-a2c6', NULL, '{"concurrencyPerWorker":10}'),
+	('index', 'host:25162:9:62d5d748-a2c6', NULL, '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
+	('report', 'host:25162:9:62d5d748-a2c6', 'schedule', '{"concurrencyPerWorker":10}');
 INSERT INTO holdfast.holdfast_saga_schedule VALUES
-	('report', 1798584193134, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:25483:9:4ed03acf-28aa","isFunction":true}]', NULL, NULL, 1798599600000, NULL, 1, NULL, NULL, NULL);
+	('report', 1798590543756, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:25162:9:62d5d748-a2c6","isFunction":true}]', NULL, NULL, 1798599600000, NULL, 1, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_saga_signal VALUES
-	(1798584194145554, 'signalled', 207544105211502, 'checkout', 'approved', 'c2e85163-9d06-456e-955f-7cfffa21929f', 'null', 1798584194146, NULL),
-	(1798584194149710, 'cancelled', 16354520874674, 'checkout', '/cancel', '2760f2b2-50c9-4585-a4a1-c7feae494049', NULL, 1798584194150, NULL);
+	(1798590544742277, 'signalled', 236460765509826, 'checkout', 'approved', '9a1e2b4a-9b5f-4736-8f23-c50f91350d38', 'null', 1798590544742, NULL),
+	(1798590544745400, 'cancelled', 12274453563651, 'checkout', '/cancel', '80e10554-ff8d-47e3-9cd4-5c4bd7393d98', NULL, 1798590544745, NULL);
 INSERT INTO holdfast.holdfast_schema VALUES
 	(1, 1, 1);
 INSERT INTO holdfast.holdfast_two_phase VALUES
-	('a7864bdd8549f94222387259', 'c6a841c7dd554f4b', 'commit', '{"bank":"7724860279688119255/5"}', 'c9bd3832-b73f-4020-9a4f-2be75411bba3', 1798584193832, 1798584193839, 1798584193870, NULL, 952, 315360000000),
-	('2dbc4214ab8ba9794da2e659', 'c6a841c7dd554f4b', 'commit', '{"bank":"7724860279688119255/5"}', 'c9bd3832-b73f-4020-9a4f-2be75411bba3', 1798584193906, 1798584193911, NULL, NULL, 956, 315360000000);
+	('30e0492fb767f08a906aa963', '39d38bc338cd2de3', 'commit', '{"bank":"7724887556523188836/5"}', '64028a99-9840-40fd-9b7d-a5ec0dd742a0', 1798590544415, 1798590544422, 1798590544439, NULL, 957, 315360000000),
+	('ab654582aa79634b16cbe5bc', '39d38bc338cd2de3', 'commit', '{"bank":"7724887556523188836/5"}', '64028a99-9840-40fd-9b7d-a5ec0dd742a0', 1798590544462, 1798590544465, NULL, NULL, 961, 315360000000);
 INSERT INTO holdfast.holdfast_two_phase_log VALUES
-	('default', 'c6a841c7dd554f4b', '{"shop":"7724860279688119255/5 11988096 7724860279688119255/5 11988096","bank":"7724860279688119255/5 11988096 7724860279688119255/5 11988096"}', 0);
+	('default', '39d38bc338cd2de3', '{"shop":"7724887556523188836/5 2744388 7724887556523188836/5 2744388","bank":"7724887556523188836/5 2744388 7724887556523188836/5 2744388"}', 0);
 INSERT INTO holdfast.holdfast_two_phase_receipt VALUES
-	('c6a841c7dd554f4b', 'bank', 1798584193832, 'a7864bdd8549f94222387259');
+	('39d38bc338cd2de3', 'bank', 1798590544415, '30e0492fb767f08a906aa963');
 INSERT INTO public.effect VALUES
 	('request', ''),
-	('sleeping reserve', ''),
 	('completed reserve', ''),
+	('sleeping reserve', ''),
 	('parent reserve', ''),
 	('waiting reserve', ''),
 	('signalled reserve', ''),
-	('cancelled reserve', ''),
 	('asking reserve', ''),
+	('cancelled reserve', ''),
 	('retrying reserve', ''),
 	('compensating reserve', ''),
 	('stuck reserve', ''),
 	('completed ship', ''),
-	('cancelled cook', '["replies","cancelled~5sp5vgtyq","cook"]'),
-	('asking cook', '["replies","asking~tlj4xshgs","cook"]'),
 	('billing handled', ''),
+	('asking cook', '["replies","asking~1ke18molqr","cook"]'),
+	('cancelled cook', '["replies","cancelled~4cmt0qgar","cook"]'),
 	('transfer finished credit', ''),
 	('transfer finished debit', ''),
 	('transfer decided credit', ''),
 	('crashed reserve', ''),
-	('given', '{"key":"084cb5aa-43cf-8e66-8724-c7294f8579b9","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTg0MTk0MTM0MDAxXV0","id":"7825488622542424286","token":"1798584193944000"}');
-SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798584192004519, true);
+	('given', '{"key":"06745734-391c-80b4-b4db-993dddde1a2b","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTkwNTQ0NzMzMDAxXV0","id":"7825488622542424286","token":"1798590544487000"}');
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798590542760811, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_later_id_seq', 1, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_sequence_seq', 8, true);
 ALTER TABLE ONLY holdfast.holdfast_audit
@@ -1241,6 +1241,7 @@ CREATE INDEX holdfast_replica_conflict_expiry ON holdfast.holdfast_replica_confl
 CREATE INDEX holdfast_replica_conflict_key ON holdfast.holdfast_replica_conflict USING btree (record_key, at_ms, id);
 CREATE INDEX holdfast_replica_conflict_of ON holdfast.holdfast_replica_conflict USING btree (collection, at_ms, id);
 CREATE UNIQUE INDEX holdfast_replica_member_self ON holdfast.holdfast_replica_member USING btree (is_self) WHERE (is_self = 1);
+CREATE INDEX holdfast_replica_record_changed ON holdfast.holdfast_replica_record USING btree (changed_at_ms);
 CREATE INDEX holdfast_replica_record_dead ON holdfast.holdfast_replica_record USING btree (((changed_at_ms + retention_ms))) WHERE (dead = 1);
 CREATE INDEX holdfast_replica_record_hash ON holdfast.holdfast_replica_record USING btree (key_hash, digest);
 CREATE INDEX holdfast_saga_cause ON holdfast.holdfast_saga USING btree (name, cause, started_at_ms, id) WHERE (cause IS NOT NULL);
@@ -1292,13 +1293,13 @@ CREATE INDEX holdfast_two_phase_finished ON holdfast.holdfast_two_phase USING bt
 CREATE INDEX holdfast_two_phase_open ON holdfast.holdfast_two_phase USING btree (log, begun_at_ms, id) WHERE (finished_at_ms IS NULL);
 CREATE TRIGGER holdfast_count AFTER INSERT OR DELETE OR UPDATE ON holdfast.holdfast_replica_record FOR EACH ROW EXECUTE FUNCTION holdfast.holdfast_replica_count();
 CREATE TRIGGER holdfast_count_all AFTER TRUNCATE ON holdfast.holdfast_replica_record FOR EACH STATEMENT EXECUTE FUNCTION holdfast.holdfast_replica_count();
-UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7724860279688119255/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
+UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7724887556523188836/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
 COMMIT;
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer decided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(c6a841c7dd554f4b,bank,1798584193906,2dbc4214ab8ba9794da2e659)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:c6a841c7dd554f4b:2dbc4214ab8ba9794da2e659:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(39d38bc338cd2de3,bank,1798590544462,ab654582aa79634b16cbe5bc)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:39d38bc338cd2de3:ab654582aa79634b16cbe5bc:bank';
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer undecided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(c6a841c7dd554f4b,bank,1798584193911,19934052a8f51291d8fe23d8)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:c6a841c7dd554f4b:19934052a8f51291d8fe23d8:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(39d38bc338cd2de3,bank,1798590544465,2f914385bd2451edea437f36)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:39d38bc338cd2de3:2f914385bd2451edea437f36:bank';

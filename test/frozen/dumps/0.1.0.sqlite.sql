@@ -13,53 +13,53 @@ CREATE TABLE IF NOT EXISTS "holdfast_lease" (
   heartbeat text,
   primary key (scope, name)
 ) without rowid;
-INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798584194969,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798584194969,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798584194797,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798584194969,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798584194797,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/checkout','drain',1,1798584194969,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/child','drain',1,1798584194969,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/index','drain',1,1798584194969,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/report','drain',1,1798584194969,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798584194969,600000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:25483:24:4ed03acf-28aa',2,1798584205011,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:25483:24:4ed03acf-28aa',2,1798584205011,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:25483:24:4ed03acf-28aa',2,1798584205011,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:25483:24:4ed03acf-28aa',2,1798584205011,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:25483:24:4ed03acf-28aa',2,1798584205011,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:25483:24:4ed03acf-28aa',2,1798584205011,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:25483:24:4ed03acf-28aa',2,1798584205011,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:25483:24:4ed03acf-28aa',2,1798584205011,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:25483:24:4ed03acf-28aa','host:25483:24:4ed03acf-28aa',1,1798584205004,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:25483:25:4ed03acf-28aa',2,1798584205012,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:25483:25:4ed03acf-28aa',2,1798584205012,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:25483:25:4ed03acf-28aa',2,1798584205012,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:25483:25:4ed03acf-28aa',2,1798584205012,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:25483:25:4ed03acf-28aa',2,1798584205012,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:25483:25:4ed03acf-28aa',2,1798584205012,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:25483:25:4ed03acf-28aa',2,1798584205012,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:25483:25:4ed03acf-28aa',2,1798584205012,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:25483:25:4ed03acf-28aa','host:25483:25:4ed03acf-28aa',1,1798584205006,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:25483:15:4ed03acf-28aa',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:25483:15:4ed03acf-28aa',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:25483:15:4ed03acf-28aa',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:25483:15:4ed03acf-28aa',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:25483:15:4ed03acf-28aa',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:25483:15:4ed03acf-28aa',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:25483:15:4ed03acf-28aa',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:25483:15:4ed03acf-28aa',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:25483:26:4ed03acf-28aa',2,1798584205013,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:25483:26:4ed03acf-28aa',2,1798584205013,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:25483:26:4ed03acf-28aa',2,1798584205013,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:25483:26:4ed03acf-28aa',2,1798584205013,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:25483:26:4ed03acf-28aa',2,1798584205013,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:25483:26:4ed03acf-28aa',2,1798584205013,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:25483:26:4ed03acf-28aa',2,1798584205013,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:25483:26:4ed03acf-28aa',2,1798584205013,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:25483:26:4ed03acf-28aa','host:25483:26:4ed03acf-28aa',1,1798584205009,10000,NULL);
-INSERT INTO holdfast_lease VALUES('outbox/default/members','host:25483:23:4ed03acf-28aa','host:25483:23:4ed03acf-28aa',1,1798584205003,10000,NULL);
-INSERT INTO holdfast_lease VALUES('saga-runners/members','host:25483:22:4ed03acf-28aa','host:25483:22:4ed03acf-28aa',1,1798584205004,10000,'0cb7e443-b7db-4f4f-a343-f2d9477f0edc');
+INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798590545467,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798590545467,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798590545289,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798590545467,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798590545289,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/checkout','drain',1,1798590545467,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/child','drain',1,1798590545467,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/index','drain',1,1798590545467,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/report','drain',1,1798590545467,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798590545467,600000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:25162:24:62d5d748-a2c6',2,1798590555509,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:25162:24:62d5d748-a2c6',2,1798590555509,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:25162:24:62d5d748-a2c6',2,1798590555509,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:25162:24:62d5d748-a2c6',2,1798590555509,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:25162:24:62d5d748-a2c6',2,1798590555509,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:25162:24:62d5d748-a2c6',2,1798590555509,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:25162:24:62d5d748-a2c6',2,1798590555509,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:25162:24:62d5d748-a2c6',2,1798590555509,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:25162:24:62d5d748-a2c6','host:25162:24:62d5d748-a2c6',1,1798590555502,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:25162:25:62d5d748-a2c6',2,1798590555511,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:25162:25:62d5d748-a2c6',2,1798590555511,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:25162:25:62d5d748-a2c6',2,1798590555511,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:25162:25:62d5d748-a2c6',2,1798590555511,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:25162:25:62d5d748-a2c6',2,1798590555511,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:25162:25:62d5d748-a2c6',2,1798590555511,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:25162:25:62d5d748-a2c6',2,1798590555511,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:25162:25:62d5d748-a2c6',2,1798590555511,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:25162:25:62d5d748-a2c6','host:25162:25:62d5d748-a2c6',1,1798590555504,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:25162:15:62d5d748-a2c6',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:25162:15:62d5d748-a2c6',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:25162:15:62d5d748-a2c6',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:25162:15:62d5d748-a2c6',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:25162:15:62d5d748-a2c6',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:25162:15:62d5d748-a2c6',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:25162:15:62d5d748-a2c6',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:25162:15:62d5d748-a2c6',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:25162:26:62d5d748-a2c6',2,1798590555513,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:25162:26:62d5d748-a2c6',2,1798590555513,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:25162:26:62d5d748-a2c6',2,1798590555513,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:25162:26:62d5d748-a2c6',2,1798590555513,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:25162:26:62d5d748-a2c6',2,1798590555513,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:25162:26:62d5d748-a2c6',2,1798590555513,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:25162:26:62d5d748-a2c6',2,1798590555513,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:25162:26:62d5d748-a2c6',2,1798590555513,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:25162:26:62d5d748-a2c6','host:25162:26:62d5d748-a2c6',1,1798590555507,10000,NULL);
+INSERT INTO holdfast_lease VALUES('outbox/default/members','host:25162:23:62d5d748-a2c6','host:25162:23:62d5d748-a2c6',1,1798590555502,10000,NULL);
+INSERT INTO holdfast_lease VALUES('saga-runners/members','host:25162:22:62d5d748-a2c6','host:25162:22:62d5d748-a2c6',1,1798590555502,10000,'b7892997-53a7-4b05-b20b-8e26ac7ff1c1');
 CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   id text not null,
   beat integer not null,
@@ -67,9 +67,9 @@ CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   ttl_ms integer not null,
   primary key (id, beat)
 );
-INSERT INTO holdfast_heartbeat VALUES('6231e11c-4ea4-49c2-8d55-8520f0547195',1,1798584204776,10000);
-INSERT INTO holdfast_heartbeat VALUES('40f72575-90b2-4d5f-ae5b-0b41c6662b0d',4,1798584204839,10000);
-INSERT INTO holdfast_heartbeat VALUES('0cb7e443-b7db-4f4f-a343-f2d9477f0edc',4,1798584205004,10000);
+INSERT INTO holdfast_heartbeat VALUES('d423510e-a8ad-4e89-a6b1-58d7bf139c12',1,1798590555262,10000);
+INSERT INTO holdfast_heartbeat VALUES('01500810-15b5-4b78-970d-92ef7125a231',4,1798590555337,10000);
+INSERT INTO holdfast_heartbeat VALUES('b7892997-53a7-4b05-b20b-8e26ac7ff1c1',4,1798590555502,10000);
 CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   scope text not null,
   id text not null,
@@ -80,21 +80,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   retention_ms integer not null default 604800000,
   primary key (scope, id, phase)
 ) without rowid;
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798584194921,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798584194917,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~a091m1r44/cook:do','tickets',1,NULL,1798584194946,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~22qqseo1hs/cook:do','tickets',1,NULL,1798584194948,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798584194804,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~a091m1r44','',0,NULL,1798584194947,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~a091m1r44','cook/do',0,NULL,1798584194947,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~22qqseo1hs','',0,NULL,1798584194948,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~22qqseo1hs','cook/do',0,NULL,1798584194948,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798590545417,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798590545414,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~2lmqmgupwl/cook:do','tickets',1,NULL,1798590545442,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~26yu2ckco5/cook:do','tickets',1,NULL,1798590545445,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798590545299,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~2lmqmgupwl','',0,NULL,1798590545444,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~2lmqmgupwl','cook/do',0,NULL,1798590545444,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~26yu2ckco5','',0,NULL,1798590545446,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~26yu2ckco5','cook/do',0,NULL,1798590545446,315360000000);
 CREATE TABLE IF NOT EXISTS "holdfast_fence" (
   resource text primary key,
   token integer not null,
   holder text not null
 ) without rowid;
-INSERT INTO holdfast_fence VALUES('import',1798584194985000,'host:25483:21:4ed03acf-28aa/1');
+INSERT INTO holdfast_fence VALUES('import',1798590545485000,'host:25162:21:62d5d748-a2c6/1');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   sequence integer primary key autoincrement,
   name text not null,
@@ -108,8 +108,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798584195054,NULL,'af50ae09-02e9-4931-ae97-7ba966d3b48b','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2c3f8d7ec-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798584195052001]],"alive":[["berlin",1798584195052001,{"at":"01a2c3f8d7ec-0000-berlin","value":"soup"}]]}}',NULL);
-INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798584195054,NULL,'de8257cd-a57b-4936-a03b-1f58d6e46b64','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798590545550,NULL,'234b0127-f22f-456a-90f1-73ba640a6614','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2c459be8c-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798590545548001]],"alive":[["berlin",1798590545548001,{"at":"01a2c459be8c-0000-berlin","value":"soup"}]]}}',NULL);
+INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798590545550,NULL,'815e955a-cb33-4282-8ba4-ff51a16a1b7d','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   id integer primary key autoincrement,
   name text not null,
@@ -122,7 +122,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798670594809,1798584194809,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798676945302,1798590545302,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_parked" (
   name text not null,
   partition_no integer not null,
@@ -164,7 +164,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_dead_letter" (
   cause text not null default '',
   error text
 );
-INSERT INTO holdfast_dead_letter VALUES('34ca2aa3-0d26-4470-8bd3-7c0b8cb187f1','inbox/billing',7,1,0,NULL,0,1798584194923,1798584194806,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+INSERT INTO holdfast_dead_letter VALUES('3cab5a2a-1000-4e3c-a8d5-1a0ef73ddb3b','inbox/billing',7,1,0,NULL,0,1798590545418,1798590545302,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_attempt" (
   scope text not null,
   id text not null,
@@ -179,30 +179,30 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_session" (
   owner text not null,
   primary key (scope, partition_no)
 );
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:25483:24:4ed03acf-28aa');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:25483:24:4ed03acf-28aa');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:25483:24:4ed03acf-28aa');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:25483:24:4ed03acf-28aa');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:25483:24:4ed03acf-28aa');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:25483:24:4ed03acf-28aa');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:25483:24:4ed03acf-28aa');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:25483:24:4ed03acf-28aa');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:25483:25:4ed03acf-28aa');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:25483:25:4ed03acf-28aa');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:25483:25:4ed03acf-28aa');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:25483:25:4ed03acf-28aa');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:25483:25:4ed03acf-28aa');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:25483:25:4ed03acf-28aa');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:25483:25:4ed03acf-28aa');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:25483:25:4ed03acf-28aa');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:25483:26:4ed03acf-28aa');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:25483:26:4ed03acf-28aa');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:25483:26:4ed03acf-28aa');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:25483:26:4ed03acf-28aa');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:25483:26:4ed03acf-28aa');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:25483:26:4ed03acf-28aa');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:25483:26:4ed03acf-28aa');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:25483:26:4ed03acf-28aa');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:25162:24:62d5d748-a2c6');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:25162:24:62d5d748-a2c6');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:25162:24:62d5d748-a2c6');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:25162:24:62d5d748-a2c6');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:25162:24:62d5d748-a2c6');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:25162:24:62d5d748-a2c6');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:25162:24:62d5d748-a2c6');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:25162:24:62d5d748-a2c6');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:25162:25:62d5d748-a2c6');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:25162:25:62d5d748-a2c6');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:25162:25:62d5d748-a2c6');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:25162:25:62d5d748-a2c6');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:25162:25:62d5d748-a2c6');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:25162:25:62d5d748-a2c6');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:25162:25:62d5d748-a2c6');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:25162:25:62d5d748-a2c6');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:25162:26:62d5d748-a2c6');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:25162:26:62d5d748-a2c6');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:25162:26:62d5d748-a2c6');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:25162:26:62d5d748-a2c6');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:25162:26:62d5d748-a2c6');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:25162:26:62d5d748-a2c6');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:25162:26:62d5d748-a2c6');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:25162:26:62d5d748-a2c6');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   scope text not null,
   topic text not null,
@@ -221,8 +221,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   request text,
   primary key (message_id, scope, topic)
 );
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798584194861001,2,1798584194859,1798665504887,'1798584194808','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798584194861002,1,1798584194859,1798584194919,'1798584194808','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798590545363001,2,1798590545361,1798645142790,'1798590545302','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798590545363002,1,1798590545361,1798590545416,'1798590545302','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_head" (
   id integer primary key,
   next_offset integer not null default 0,
@@ -244,10 +244,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_group" (
   partitions integer not null,
   unique (topic, group_name)
 );
-INSERT INTO holdfast_queue_group VALUES(21737129517130,'orders','mail',8);
-INSERT INTO holdfast_queue_group VALUES(23863865002086,'orders','billing',8);
-INSERT INTO holdfast_queue_group VALUES(77175078375623,'replies','sagas',8);
-INSERT INTO holdfast_queue_group VALUES(80161326318695,'tickets','kitchen',8);
+INSERT INTO holdfast_queue_group VALUES(25859111822434,'orders','mail',8);
+INSERT INTO holdfast_queue_group VALUES(48342980507517,'orders','billing',8);
+INSERT INTO holdfast_queue_group VALUES(60157803532225,'replies','sagas',8);
+INSERT INTO holdfast_queue_group VALUES(74777540949947,'tickets','kitchen',8);
 CREATE TABLE IF NOT EXISTS "holdfast_consumer" (
   topic text not null,
   name text not null,
@@ -274,12 +274,12 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_message" (
   headers text,
   primary key (topic, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_message VALUES(0,1798584194806,1798584194859,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(1,1798584194806,1798584194859,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(2,1798584194808,1798584194859,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(3,1798584194808,1798584194859,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(4,1798584194935,1798584194943,11,0,'tickets','asking~a091m1r44/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~a091m1r44","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
-INSERT INTO holdfast_queue_message VALUES(5,1798584194935,1798584194943,15,0,'tickets','cancelled~22qqseo1hs/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~22qqseo1hs","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(0,1798590545301,1798590545361,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(1,1798590545302,1798590545361,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(2,1798590545302,1798590545361,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(3,1798590545302,1798590545361,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(4,1798590545433,1798590545440,11,0,'tickets','asking~2lmqmgupwl/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~2lmqmgupwl","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(5,1798590545433,1798590545440,15,0,'tickets','cancelled~26yu2ckco5/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~26yu2ckco5","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   group_id integer not null,
   log_offset integer not null,
@@ -287,10 +287,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   partition_no integer not null,
   primary key (group_id, partition_no, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_pending VALUES(21737129517130,2,1798584194859,1);
-INSERT INTO holdfast_queue_pending VALUES(21737129517130,3,1798584194859,1);
-INSERT INTO holdfast_queue_pending VALUES(21737129517130,0,1798584194859,5);
-INSERT INTO holdfast_queue_pending VALUES(21737129517130,1,1798584194859,7);
+INSERT INTO holdfast_queue_pending VALUES(25859111822434,2,1798590545361,1);
+INSERT INTO holdfast_queue_pending VALUES(25859111822434,3,1798590545361,1);
+INSERT INTO holdfast_queue_pending VALUES(25859111822434,0,1798590545361,5);
+INSERT INTO holdfast_queue_pending VALUES(25859111822434,1,1798590545361,7);
 CREATE TABLE IF NOT EXISTS "holdfast_two_phase_log" (
   name text primary key,
   id text not null,
@@ -330,7 +330,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_lock" (
   changed_ms integer not null,
   listed_hour integer not null default 0
 ) without rowid;
-INSERT INTO holdfast_lock VALUES('import',1798584194985000,'[{"holder":"host:25483:21:4ed03acf-28aa/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798584194985,499607);
+INSERT INTO holdfast_lock VALUES('import',1798590545485000,'[{"holder":"host:25162:21:62d5d748-a2c6/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798590545485,499609);
 CREATE TABLE IF NOT EXISTS "holdfast_id_counter" (
   name text not null,
   instance integer not null,
@@ -396,21 +396,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga" (
     when begun = 0 and due_at_ms > started_at_ms then 'scheduled'
     else 'queued' end) stored
 );
-INSERT INTO holdfast_saga VALUES(169667835499567,1798584194810,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout',NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798584194847,1,'host:25483:16:4ed03acf-28aa',NULL,1798584194942,'completed',NULL,NULL,'{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL);
-INSERT INTO holdfast_saga VALUES(244808862482122,1798584194811,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798670594928,1798584194943,1798584194847,1,'host:25483:16:4ed03acf-28aa',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(124472335031996,1798584194811,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout',NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798584194951,1798584194847,1,'host:25483:16:4ed03acf-28aa',NULL,NULL,'forward','child','[{"for":"child","name":"parent/child"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(25187238937087,1798584194811,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798584194943,1798584194847,1,'host:25483:16:4ed03acf-28aa',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(155411446764793,1798584194812,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798584194943,1798584194847,1,'host:25483:16:4ed03acf-28aa',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(28230787615108,1798584194812,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout',NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798584194943,1798584194847,1,'host:25483:16:4ed03acf-28aa',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(210857915448208,1798584194813,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798584194943,1798584194847,1,'host:25483:16:4ed03acf-28aa',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(264256209550706,1798584194813,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798664890431,1798584194943,1798584194847,1,'host:25483:16:4ed03acf-28aa',NULL,NULL,'forward','retry','[{"for":"retry","name":"charge"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(64336544659168,1798584194815,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798642707410,1798584194951,1798584194847,1,'host:25483:16:4ed03acf-28aa',NULL,NULL,'compensating','retry','[{"for":"retry","name":"reserve"}]',NULL,'{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}',NULL);
-INSERT INTO holdfast_saga VALUES(276134975830823,1798584194815,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798584194847,1,'host:25483:16:4ed03acf-28aa',NULL,NULL,'stuck',NULL,NULL,NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}','ad87ef1434');
-INSERT INTO holdfast_saga VALUES(228370350543404,1798584194816,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798670594816,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(218746688021297,1798584194817,NULL,NULL,NULL,2592000000,NULL,0,0,0,'1c3f6391-2b34-401e-a423-e6274131cf98','index',NULL,NULL,NULL,'page','hBSe1SrjMv-5LVbU','"last"',NULL,'debounce',0,0,0,0,0,0,0,NULL,NULL,NULL,1798670594818,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(133483148471100,1798584194935,NULL,124472335031996,NULL,315360000000,NULL,0,0,0,'parent/child','child',NULL,'parent',NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798670594950,1798584194954,1798584194949,1,'host:25483:16:4ed03acf-28aa',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(41722739989616,1798584195033,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798584195033,NULL,1798584195033,1,'host:25483:22:4ed03acf-28aa',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(263311020762347,1798584195052,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout',NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798584195052,NULL,1798584195052,1,'host:25483:22:4ed03acf-28aa',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(259318431209666,1798590545304,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout',NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798590545348,1,'host:25162:16:62d5d748-a2c6',NULL,1798590545437,'completed',NULL,NULL,'{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(256860067908743,1798590545306,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798676945423,1798590545439,1798590545348,1,'host:25162:16:62d5d748-a2c6',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(241510561551836,1798590545307,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout',NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798590545448,1798590545348,1,'host:25162:16:62d5d748-a2c6',NULL,NULL,'forward','child','[{"for":"child","name":"parent/child"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(144513002433290,1798590545307,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798590545439,1798590545348,1,'host:25162:16:62d5d748-a2c6',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(279880783365133,1798590545308,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798590545439,1798590545348,1,'host:25162:16:62d5d748-a2c6',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(264145187907237,1798590545308,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout',NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798590545439,1798590545348,1,'host:25162:16:62d5d748-a2c6',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(222776399868197,1798590545309,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798590545439,1798590545348,1,'host:25162:16:62d5d748-a2c6',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(105841635373865,1798590545309,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798644549504,1798590545439,1798590545348,1,'host:25162:16:62d5d748-a2c6',NULL,NULL,'forward','retry','[{"for":"retry","name":"charge"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(177714249042866,1798590545310,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798641151407,1798590545448,1798590545348,1,'host:25162:16:62d5d748-a2c6',NULL,NULL,'compensating','retry','[{"for":"retry","name":"reserve"}]',NULL,'{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}',NULL);
+INSERT INTO holdfast_saga VALUES(157101319098505,1798590545310,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798590545348,1,'host:25162:16:62d5d748-a2c6',NULL,NULL,'stuck',NULL,NULL,NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}','ad87ef1434');
+INSERT INTO holdfast_saga VALUES(80043060091033,1798590545311,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798676945311,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(103852709181598,1798590545313,NULL,NULL,NULL,2592000000,NULL,0,0,0,'dcd679f3-4a61-4a2b-8681-27a5729f35a5','index',NULL,NULL,NULL,'page','hBSe1SrjMv-5LVbU','"last"',NULL,'debounce',0,0,0,0,0,0,0,NULL,NULL,NULL,1798676945314,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(272784341934093,1798590545432,NULL,241510561551836,NULL,315360000000,NULL,0,0,0,'parent/child','child',NULL,'parent',NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798676945448,1798590545454,1798590545447,1,'host:25162:16:62d5d748-a2c6',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(268443947653714,1798590545526,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798590545526,NULL,1798590545526,1,'host:25162:22:62d5d748-a2c6',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(245146325143933,1798590545549,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout',NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798590545549,NULL,1798590545549,1,'host:25162:22:62d5d748-a2c6',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_call" (
   incarnation integer not null,
   began_at_ms integer not null,
@@ -436,36 +436,36 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_call" (
   finished_at_ms integer,
   primary key (incarnation, position)
 ) without rowid;
-INSERT INTO holdfast_saga_call VALUES(25187238937087,1798584194894,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798584194899,NULL);
-INSERT INTO holdfast_saga_call VALUES(25187238937087,1798584194907,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798584194927,NULL);
-INSERT INTO holdfast_saga_call VALUES(28230787615108,1798584194894,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798584194900,NULL);
-INSERT INTO holdfast_saga_call VALUES(28230787615108,1798584194907,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798584194927,NULL);
-INSERT INTO holdfast_saga_call VALUES(28230787615108,1798584194928,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(41722739989616,1798584195033,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798584195039,NULL);
-INSERT INTO holdfast_saga_call VALUES(41722739989616,1798584195044,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(64336544659168,1798584194928,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798584194928,NULL);
-INSERT INTO holdfast_saga_call VALUES(64336544659168,1798584194894,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798584194941}','[{"phase":"compensate","beganAtMs":1798584194937,"retryAtMs":1798642707410,"endedAtMs":1798584194941,"worker":"host:25483:16:4ed03acf-28aa","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798642707410,1798584194905,NULL);
-INSERT INTO holdfast_saga_call VALUES(64336544659168,1798584194907,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798584194927,NULL);
-INSERT INTO holdfast_saga_call VALUES(124472335031996,1798584194894,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798584194898,NULL);
-INSERT INTO holdfast_saga_call VALUES(124472335031996,1798584194907,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798584194927,NULL);
-INSERT INTO holdfast_saga_call VALUES(124472335031996,1798584194928,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(133483148471100,1798584194950,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,NULL,1798670594950,1798584194950,NULL);
-INSERT INTO holdfast_saga_call VALUES(155411446764793,1798584194894,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798584194899,NULL);
-INSERT INTO holdfast_saga_call VALUES(155411446764793,1798584194907,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798584194927,NULL);
-INSERT INTO holdfast_saga_call VALUES(169667835499567,1798584194894,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798584194895,NULL);
-INSERT INTO holdfast_saga_call VALUES(169667835499567,1798584194907,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798584194927,NULL);
-INSERT INTO holdfast_saga_call VALUES(169667835499567,1798584194928,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,NULL,1798584194937,NULL);
-INSERT INTO holdfast_saga_call VALUES(210857915448208,1798584194894,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798584194903,NULL);
-INSERT INTO holdfast_saga_call VALUES(210857915448208,1798584194907,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798584194927,NULL);
-INSERT INTO holdfast_saga_call VALUES(210857915448208,1798584194928,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(244808862482122,1798584194894,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798584194897,NULL);
-INSERT INTO holdfast_saga_call VALUES(244808862482122,1798584194907,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798584194927,NULL);
-INSERT INTO holdfast_saga_call VALUES(244808862482122,1798584194928,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,NULL,1798670594928,1798584194928,NULL);
-INSERT INTO holdfast_saga_call VALUES(264256209550706,1798584194894,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798584194904,NULL);
-INSERT INTO holdfast_saga_call VALUES(264256209550706,1798584194907,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798584194926}','[{"phase":"do","beganAtMs":1798584194926,"retryAtMs":1798664890431,"endedAtMs":1798584194926,"worker":"host:25483:16:4ed03acf-28aa","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798664890431,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(276134975830823,1798584194928,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798584194928,NULL);
-INSERT INTO holdfast_saga_call VALUES(276134975830823,1798584194894,1,0,0,'0','transaction','reserve',NULL,NULL,1,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798584194941}','[{"phase":"compensate","beganAtMs":1798584194937,"endedAtMs":1798584194941,"worker":"host:25483:16:4ed03acf-28aa","number":1,"error":{"name":"Error","headline":"the service fails"}}]',NULL,1798584194906,NULL);
-INSERT INTO holdfast_saga_call VALUES(276134975830823,1798584194907,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798584194927,NULL);
+INSERT INTO holdfast_saga_call VALUES(105841635373865,1798590545385,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798590545394,NULL);
+INSERT INTO holdfast_saga_call VALUES(105841635373865,1798590545398,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798590545421}','[{"phase":"do","beganAtMs":1798590545420,"retryAtMs":1798644549504,"endedAtMs":1798590545421,"worker":"host:25162:16:62d5d748-a2c6","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798644549504,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(144513002433290,1798590545385,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798590545390,NULL);
+INSERT INTO holdfast_saga_call VALUES(144513002433290,1798590545398,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798590545422,NULL);
+INSERT INTO holdfast_saga_call VALUES(157101319098505,1798590545424,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798590545424,NULL);
+INSERT INTO holdfast_saga_call VALUES(157101319098505,1798590545385,1,0,0,'0','transaction','reserve',NULL,NULL,1,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798590545437}','[{"phase":"compensate","beganAtMs":1798590545434,"endedAtMs":1798590545437,"worker":"host:25162:16:62d5d748-a2c6","number":1,"error":{"name":"Error","headline":"the service fails"}}]',NULL,1798590545396,NULL);
+INSERT INTO holdfast_saga_call VALUES(157101319098505,1798590545398,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798590545422,NULL);
+INSERT INTO holdfast_saga_call VALUES(177714249042866,1798590545424,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798590545424,NULL);
+INSERT INTO holdfast_saga_call VALUES(177714249042866,1798590545385,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798590545436}','[{"phase":"compensate","beganAtMs":1798590545434,"retryAtMs":1798641151407,"endedAtMs":1798590545436,"worker":"host:25162:16:62d5d748-a2c6","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798641151407,1798590545395,NULL);
+INSERT INTO holdfast_saga_call VALUES(177714249042866,1798590545398,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798590545422,NULL);
+INSERT INTO holdfast_saga_call VALUES(222776399868197,1798590545385,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798590545393,NULL);
+INSERT INTO holdfast_saga_call VALUES(222776399868197,1798590545398,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798590545422,NULL);
+INSERT INTO holdfast_saga_call VALUES(222776399868197,1798590545424,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(241510561551836,1798590545385,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798590545389,NULL);
+INSERT INTO holdfast_saga_call VALUES(241510561551836,1798590545398,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798590545421,NULL);
+INSERT INTO holdfast_saga_call VALUES(241510561551836,1798590545424,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(256860067908743,1798590545385,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798590545388,NULL);
+INSERT INTO holdfast_saga_call VALUES(256860067908743,1798590545398,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798590545421,NULL);
+INSERT INTO holdfast_saga_call VALUES(256860067908743,1798590545423,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,NULL,1798676945423,1798590545423,NULL);
+INSERT INTO holdfast_saga_call VALUES(259318431209666,1798590545384,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798590545386,NULL);
+INSERT INTO holdfast_saga_call VALUES(259318431209666,1798590545398,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798590545421,NULL);
+INSERT INTO holdfast_saga_call VALUES(259318431209666,1798590545424,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,NULL,1798590545434,NULL);
+INSERT INTO holdfast_saga_call VALUES(264145187907237,1798590545385,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798590545392,NULL);
+INSERT INTO holdfast_saga_call VALUES(264145187907237,1798590545398,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798590545422,NULL);
+INSERT INTO holdfast_saga_call VALUES(264145187907237,1798590545424,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(268443947653714,1798590545527,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798590545535,NULL);
+INSERT INTO holdfast_saga_call VALUES(268443947653714,1798590545535,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(272784341934093,1798590545448,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,NULL,1798676945448,1798590545448,NULL);
+INSERT INTO holdfast_saga_call VALUES(279880783365133,1798590545385,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798590545391,NULL);
+INSERT INTO holdfast_saga_call VALUES(279880783365133,1798590545398,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798590545422,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_signal" (
   number integer primary key,
   saga_id text not null,
@@ -478,8 +478,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_signal" (
   refusal text,
   unique (incarnation, name, id)
 );
-INSERT INTO holdfast_saga_signal VALUES(1,'signalled',155411446764793,'checkout','approved','d4e5713d-e210-4da8-a949-899a629d68b4','null',1798584195053,NULL);
-INSERT INTO holdfast_saga_signal VALUES(2,'cancelled',210857915448208,'checkout','/cancel','8c67f1d7-401a-43f0-9332-a90845d2293d',NULL,1798584195053,NULL);
+INSERT INTO holdfast_saga_signal VALUES(1,'signalled',279880783365133,'checkout','approved','b428becb-2742-463d-8886-f5efd950d19b','null',1798590545550,NULL);
+INSERT INTO holdfast_saga_signal VALUES(2,'cancelled',222776399868197,'checkout','/cancel','c9372f60-e4cc-4b0c-85fb-d5a5682b34e8',NULL,1798590545550,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_schedule" (
   name text primary key,
   last_tick_ms integer not null,
@@ -496,7 +496,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_schedule" (
   input text,
   context text
 );
-INSERT INTO holdfast_saga_schedule VALUES('report',1798584194845,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:25483:22:4ed03acf-28aa","isFunction":true}]',NULL,NULL,1798599600000,NULL,1,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_schedule VALUES('report',1798590545343,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:25162:22:62d5d748-a2c6","isFunction":true}]',NULL,NULL,1798599600000,NULL,1,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_runner" (
   name text not null,
   owner text not null,
@@ -505,13 +505,13 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_runner" (
   primary key (name, owner)
 ) without rowid;
 INSERT INTO holdfast_saga_runner VALUES('checkout','',NULL,'{"concurrencyPerWorker":10}');
-INSERT INTO holdfast_saga_runner VALUES('checkout','host:25483:22:4ed03acf-28aa',NULL,'{"concurrencyPerWorker":10}');
+INSERT INTO holdfast_saga_runner VALUES('checkout','host:25162:22:62d5d748-a2c6',NULL,'{"concurrencyPerWorker":10}');
 INSERT INTO holdfast_saga_runner VALUES('child','',NULL,'{"concurrencyPerWorker":10}');
-INSERT INTO holdfast_saga_runner VALUES('child','host:25483:22:4ed03acf-28aa',NULL,'{"concurrencyPerWorker":10}');
+INSERT INTO holdfast_saga_runner VALUES('child','host:25162:22:62d5d748-a2c6',NULL,'{"concurrencyPerWorker":10}');
 INSERT INTO holdfast_saga_runner VALUES('index','',NULL,'{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}');
-INSERT INTO holdfast_saga_runner VALUES('index','host:25483:22:4ed03acf-28aa',NULL,'{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}');
+INSERT INTO holdfast_saga_runner VALUES('index','host:25162:22:62d5d748-a2c6',NULL,'{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}');
 INSERT INTO holdfast_saga_runner VALUES('report','','schedule','{"concurrencyPerWorker":10}');
-INSERT INTO holdfast_saga_runner VALUES('report','host:25483:22:4ed03acf-28aa','schedule','{"concurrencyPerWorker":10}');
+INSERT INTO holdfast_saga_runner VALUES('report','host:25162:22:62d5d748-a2c6','schedule','{"concurrencyPerWorker":10}');
 CREATE TABLE IF NOT EXISTS "holdfast_saga_rate_window" (
   rate_key text primary key,
   window_at_ms integer not null,
@@ -541,7 +541,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_record" (
   retention_ms integer not null default 0,
   primary key (collection, record_key)
 );
-INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin",1798584195052001]]','[["berlin",1798584195052001,{"at":"01a2c3f8d7ec-0000-berlin","value":"soup"}]]',0,20686664205384,28515150156982,1798584195052,0);
+INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin",1798590545548001]]','[["berlin",1798590545548001,{"at":"01a2c459be8c-0000-berlin","value":"soup"}]]',0,20686664205384,26728243887375,1798590545548,0);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_member" (
   replica text primary key,
   is_self integer not null default 0,
@@ -574,7 +574,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_ack" (
 CREATE TABLE IF NOT EXISTS "holdfast_replica_epoch" (id text primary key, changes integer not null);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_sum" (bucket integer primary key, records integer not null, digests integer not null) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_replica_change" (leaf integer not null, records integer not null, digest integer not null);
-INSERT INTO holdfast_replica_change VALUES(301,1,1027359462582);
+INSERT INTO holdfast_replica_change VALUES(301,1,339964820751);
 CREATE TABLE IF NOT EXISTS "holdfast_audit" (
   id text primary key,
   at_ms integer not null,
@@ -596,11 +596,11 @@ CREATE TABLE IF NOT EXISTS "holdfast_history" (
   longest_wait integer not null,
   primary key (scope, at_ms)
 );
-INSERT INTO holdfast_history VALUES(1798584180000,'',4,5,110);
-INSERT INTO holdfast_history VALUES(1798584180000,'inbox/billing/orders',1,2,110);
-INSERT INTO holdfast_history VALUES(1798584180000,'inbox/kitchen/tickets',2,0,0);
-INSERT INTO holdfast_history VALUES(1798584180000,'inbox/mail/orders',0,0,110);
-INSERT INTO holdfast_history VALUES(1798584180000,'saga/checkout',1,3,0);
+INSERT INTO holdfast_history VALUES(1798590540000,'',4,5,106);
+INSERT INTO holdfast_history VALUES(1798590540000,'inbox/billing/orders',1,2,106);
+INSERT INTO holdfast_history VALUES(1798590540000,'inbox/kitchen/tickets',2,0,0);
+INSERT INTO holdfast_history VALUES(1798590540000,'inbox/mail/orders',0,0,106);
+INSERT INTO holdfast_history VALUES(1798590540000,'saga/checkout',1,3,0);
 CREATE TABLE IF NOT EXISTS "holdfast_placement" (subject text primary key, value text not null) without rowid;
 CREATE TABLE effect (what text, detail text);
 INSERT INTO effect VALUES('request','');
@@ -616,10 +616,10 @@ INSERT INTO effect VALUES('compensating reserve','');
 INSERT INTO effect VALUES('stuck reserve','');
 INSERT INTO effect VALUES('billing handled','');
 INSERT INTO effect VALUES('completed ship','');
-INSERT INTO effect VALUES('asking cook','["replies","asking~a091m1r44","cook"]');
-INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~22qqseo1hs","cook"]');
+INSERT INTO effect VALUES('asking cook','["replies","asking~2lmqmgupwl","cook"]');
+INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~26yu2ckco5","cook"]');
 INSERT INTO effect VALUES('crashed reserve','');
-INSERT INTO effect VALUES('given','{"key":"94b80baf-ee59-8730-a4e2-51040aa563cf","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTg0MTk1MDUyMDAxXV0","id":"7825488622542424286","token":"1798584194985000"}');
+INSERT INTO effect VALUES('given','{"key":"b9a1d3c4-9731-8a8d-83da-21f3e0b9f35d","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTkwNTQ1NTQ4MDAxXV0","id":"7825488622542424286","token":"1798590545485000"}');
 DELETE FROM sqlite_sequence;
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox',8);
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox_later',1);
@@ -703,6 +703,7 @@ CREATE INDEX "holdfast_saga_rate_window_expiry" on "holdfast_saga_rate_window" (
 CREATE INDEX "holdfast_saga_request_order" on "holdfast_saga_request" (name, number);
 CREATE INDEX "holdfast_saga_request_id" on "holdfast_saga_request" ((coalesce(id, request_id)));
 CREATE INDEX "holdfast_replica_record_hash" on "holdfast_replica_record" (key_hash, digest);
+CREATE INDEX "holdfast_replica_record_changed" on "holdfast_replica_record" (changed_at_ms);
 CREATE INDEX "holdfast_replica_record_dead" on "holdfast_replica_record" ((changed_at_ms + retention_ms))
   where dead = 1;
 CREATE UNIQUE INDEX "holdfast_replica_member_self" on "holdfast_replica_member" (is_self) where is_self = 1;

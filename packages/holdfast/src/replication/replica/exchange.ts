@@ -6,6 +6,7 @@
  * therefore compares the records themselves, in a tree of checksums (sums/buckets.ts). There are five requests:
  *
  * 1. `sums` sends the checksum of all records. Unless the peer has the same, it returns the checksums of 256 buckets.
+ *    It adds its latest changes, which usually make all buckets equal. They are only a guess; the checksums decide.
  * 2. `split` fetches the checksums of the children of many differing buckets at once. It repeats until this
  *    store has few records in each differing bucket.
  * 3. `states` sends the digests of these records. The peer returns its other records, page by page, and the
@@ -35,6 +36,7 @@ import {
   askPeer,
   malformedPeerMessage,
   PAGE_BYTES_MAX,
+  PAGE_BYTES_MIN,
   type PeerAnswer,
   type PeerLink,
   type PeerRequestBody,
@@ -86,8 +88,6 @@ const LEAF_RECORDS_MAX = 64
 const REQUEST_DIGESTS_MAX = 4_096
 /** With its last record, a pushed page stays below the 100 kB that Express accepts. */
 const PUSH_BYTES = 28_000
-/** Pages start at this size, and double while they arrive quickly. A slow link thus meets its time limit. */
-const PAGE_BYTES_MIN = 65_536
 const QUICK_PAGE_MS = 2_000
 const FOLDED_LATER_MAX = 1_000
 
@@ -111,7 +111,9 @@ class Exchange {
   async run(): Promise<PullReport> {
     const { store, options, peer } = this.#settings
     const startedAtMs = await readStoreNow(store)
-    const { answer, progress, differing } = await this.#compare(await readTotal(store))
+    const comparison = await this.#compare(await readTotal(store))
+    const { answer, progress } = comparison
+    const differing = await this.#mergeRecent(comparison)
     if (differing.length > 0) await recordPeerTimes(store, [{ replica: peer, isHeard: true }])
     const first = Math.floor(store.clock.random() * differing.length)
     const leaves = this.#descend([...differing.slice(first), ...differing.slice(0, first)])
@@ -137,7 +139,7 @@ class Exchange {
     if (this.#merged > FOLDED_LATER_MAX) await readTotal(store)
     return {
       peer,
-      differing: differing.length,
+      differing: comparison.differing.length,
       merged: this.#merged,
       sent: this.#sent,
       refused: this.#notPulled + this.#notPushed,
@@ -157,6 +159,19 @@ class Exchange {
       }
     if (total === undefined) throw malformedPeerMessage('expected checksums')
     return (await readTotal(store)) === total ? { answer, progress, differing: [] } : this.#compare()
+  }
+
+  /** Returns the buckets that still differ. A refused record keeps its bucket among them, and is counted there. */
+  async #mergeRecent({
+    answer: { recent, sums },
+    differing,
+  }: Comparison): Promise<readonly DifferingBucket[]> {
+    if (sums === null || differing.length === 0) return differing
+    const { merged } = await receivePage(this.#settings, { ...this.#settings, states: recent })
+    this.#merged += merged
+    return merged === 0
+      ? differing
+      : differingBuckets(await readSums(this.#settings.store, topBuckets()), sums)
   }
 
   /** Yields the small buckets that differ. It works depth first, and so holds one answer per level. */

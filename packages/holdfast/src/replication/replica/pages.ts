@@ -2,14 +2,15 @@
 
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { replanned } from '../../store/sql/planner.ts'
-import { sql } from '../../store/sql/sql.ts'
+import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import type { ReplicaId } from '../crdt/index.ts'
 import { checkStamps, type IncomingState, type MergeSettings, mergePage } from './merge-incoming.ts'
 import { decodeState } from './message.ts'
-import { PAGE_BYTES_MAX, PEER_MESSAGE_BYTES_MAX, type SentState } from './peer-link.ts'
+import { PAGE_BYTES_MAX, PAGE_BYTES_MIN, PEER_MESSAGE_BYTES_MAX, type SentState } from './peer-link.ts'
 import { type KeyedRow, parseRow, rowBytes } from './record-rows.ts'
-import { type Bucket, commaList, listByBucket } from './sums/buckets.ts'
+import { type Bucket, listByBucket } from './sums/buckets.ts'
+import { commaList } from './sums/comma-list.ts'
 
 /** The peer merges a page in one transaction. */
 const PAGE_RECORDS_MAX = 500
@@ -28,6 +29,19 @@ interface PageRequest {
 export async function readPage(store: Store, peer: ReplicaId, request: PageRequest) {
   const { keyHashes, ...page } = await planPage(store, request)
   return { ...page, states: await readStates(store, peer, keyHashes) }
+}
+
+/** Returns the records that have changed since `peer` last had all records, or none if they exceed a small page. */
+export async function readRecent(store: Store, peer: ReplicaId): Promise<SentState[]> {
+  const rows = await store.read<{ key_hash: unknown; size: unknown }>(
+    replanned(sql`select key_hash, ${sentBytes(store)} as size from ${store.table('replica_record')}
+      where changed_at_ms >= (select has_ours_at_ms from ${store.table('replica_member')} where replica = ${peer})
+      order by changed_at_ms limit ${PAGE_RECORDS_MAX + 1}`),
+  )
+  const bytes = rows.reduce((sum, { size }) => sum + Number(size), 0)
+  if (rows.length === 0 || rows.length > PAGE_RECORDS_MAX || bytes > PAGE_BYTES_MIN) return []
+  const keyHashes = rows.map((row) => Number(row.key_hash))
+  return readStates(store, peer, keyHashes)
 }
 
 /** Merges the records of a page. A malformed record, or one with a stamp from the future, is logged and refused. */
@@ -85,7 +99,7 @@ async function readSizes(store: Store, buckets: PageRequest['buckets'], after: n
     store,
     buckets.map(([bucket]) => bucket),
     (records) => sql`select ${commaList(store, sql`key_hash || ':' || size`)} from (
-      select key_hash, ${rowBytes(store)} + length(collection) + length(record_key) as size from ${records}
+      select key_hash, ${sentBytes(store)} as size from ${records}
         and not (${store.dialect.isOneOf(sql`digest`, 'bigint', known)})
       order by key_hash limit ${PAGE_RECORDS_MAX}) as lacking`,
     after,
@@ -96,6 +110,10 @@ async function readSizes(store: Store, buckets: PageRequest['buckets'], after: n
       .sort(([a], [b]) => a - b)
       .map(([keyHash, size]) => ({ place, keyHash, size })),
   )
+}
+
+function sentBytes(store: Store): Sql {
+  return sql`${rowBytes(store)} + length(collection) + length(record_key)`
 }
 
 /** Selects by hash, so that a page cannot end between two records whose keys have the same hash. */

@@ -19,6 +19,8 @@ export interface PeerLink {
 export const REQUEST_BUCKETS_MAX = 256
 /** A page of records ends with the record that reaches this size. */
 export const PAGE_BYTES_MAX = 1_048_576
+/** Pages start at this size, and double while they arrive quickly. A slow link thus meets its time limit. */
+export const PAGE_BYTES_MIN = 65_536
 /** The maximum size of a request or an answer. */
 export const PEER_MESSAGE_BYTES_MAX = 67_108_864
 
@@ -72,6 +74,8 @@ const ANSWERS = {
     atMs: whole,
     /** The checksums of the top buckets. Null if the totals are equal. */
     sums: v.nullable(v.string()),
+    /** The records that have changed since the last complete exchange, if the totals differ and these fit into one page. */
+    recent: v.array(state),
     progress,
   }),
   split: v.object({ sums: v.string() }),

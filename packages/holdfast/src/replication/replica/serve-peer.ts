@@ -3,7 +3,7 @@ import type { Store } from '../../store/store.ts'
 import { readStoreNow, recordPeerTimes } from './members.ts'
 import { isTooOld, mergeIncoming } from './merge-incoming.ts'
 import { decodeState } from './message.ts'
-import { readPage, receivePage } from './pages.ts'
+import { readPage, readRecent, receivePage } from './pages.ts'
 import { decodeQuestion, type PeerAnswer, type PeerRequest, pack, unpack } from './peer-link.ts'
 import { readProgress, recordExchange } from './progress.ts'
 import type { LocalReplica } from './replica.ts'
@@ -75,9 +75,10 @@ async function compareTotals(
   // The checksums are read last, so that they cover every write that `atMs` and `progress` claim.
   const atMs = await readStoreNow(store)
   const progress = await readProgress(store, options)
-  if ((await readTotal(store)) === total) return { atMs, progress, sums: null }
+  if ((await readTotal(store)) === total) return { atMs, progress, sums: null, recent: [] }
   await recordPeerTimes(store, [{ replica: from, isHeard: true }])
-  return { atMs, progress, sums: packSums(await readSums(store, topBuckets())) }
+  const sums = packSums(await readSums(store, topBuckets()))
+  return { atMs, progress, sums, recent: await readRecent(store, from) }
 }
 
 async function compareDigests(store: Store, question: Question<'states'>): Promise<PeerAnswer<'states'>> {
@@ -85,15 +86,8 @@ async function compareDigests(store: Store, question: Question<'states'>): Promi
   const page = await readPage(store, question.from, { ...question, buckets })
   const finished = buckets.slice(0, page.answered).filter(([, digests]) => digests.length > 0)
   const theirs = finished.flatMap(([, digests]) => digests)
-  const ours = new Set(
-    (
-      await readDigests(
-        store,
-        finished.map(([bucket]) => bucket),
-        theirs,
-      )
-    ).flat(),
-  )
+  const compared = finished.map(([bucket]) => bucket)
+  const ours = new Set((await readDigests(store, compared)).flat())
   return {
     ...page,
     lacking: pack(

@@ -40,6 +40,7 @@ export const replicaTables: Ddl = ({ table, index }, { dialect, bigint, clustere
   primary key (collection, record_key)
 )`,
   `create index ${index('replica_record_hash')} on ${table('replica_record')} (key_hash, digest)`,
+  `create index ${index('replica_record_changed')} on ${table('replica_record')} (changed_at_ms)`,
   `create index ${index('replica_record_dead')} on ${table('replica_record')} ((changed_at_ms + retention_ms))
   where dead = 1`,
   `create table ${table('replica_member')} (

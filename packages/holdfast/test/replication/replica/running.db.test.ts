@@ -82,7 +82,14 @@ describe.each(inThisRun(storeKinds))('a running replica on %s', (kind) => {
     await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k7', ['new']))
     expect(await running.pull('berlin')).toMatchObject({ merged: 1, refused: 0 })
     expect((await paris.replica.get('cart', 'k7')).value).toEqual(['new'])
-    expect(asked.filter((ask) => ask === 'states')).toHaveLength(1)
+    expect(asked.splice(0)).toEqual(['sums', 'done'])
+    // A write that has committed late is not among the latest changes.
+    await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k8', ['late']))
+    await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k9', ['new']))
+    await berlin.store.execute("update holdfast_replica_record set changed_at_ms = 1 where record_key = 'k8'")
+    expect(await running.pull('berlin')).toMatchObject({ merged: 2, refused: 0 })
+    expect((await paris.replica.get('cart', 'k8')).value).toEqual(['late'])
+    expect(asked).toEqual(['sums', 'states', 'done'])
     expect(await berlin.replica.staleness()).toMatchObject({
       peers: [{ replica: 'oslo' }, { replica: 'paris', hasOursAgoMs: expect.any(Number) }],
     })

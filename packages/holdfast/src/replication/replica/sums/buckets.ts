@@ -7,6 +7,7 @@
 import { replanned } from '../../../store/sql/planner.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
+import { commaList } from './comma-list.ts'
 import { readStoredSums, STORED_DIGITS } from './stored-sums.ts'
 import { SUM_MASK } from './tables.ts'
 
@@ -53,20 +54,10 @@ export async function readTotal(store: Store): Promise<number> {
   return ((await readSums(store, ['']))[0] as BucketSum).sum
 }
 
-/** Returns the digests of the records in each bucket. With `among`, it omits all other digests. */
-export async function readDigests(
-  store: Store,
-  buckets: readonly Bucket[],
-  among?: readonly number[],
-): Promise<number[][]> {
-  const filter =
-    among === undefined ? sql`` : sql` filter (where ${store.dialect.isOneOf(sql`digest`, 'bigint', among)})`
-  const select = (records: Sql) => sql`select ${commaList(store, sql`digest`)}${filter} from ${records}`
+/** Returns the digests of the records in each bucket. */
+export async function readDigests(store: Store, buckets: readonly Bucket[]): Promise<number[][]> {
+  const select = (records: Sql) => sql`select ${commaList(store, sql`digest`)} from ${records}`
   return (await listByBucket(store, buckets, select)).map((digests) => digests.map(Number))
-}
-
-export function commaList({ dialect }: Store, value: Sql): Sql {
-  return dialect.name === 'postgres' ? sql`string_agg((${value})::text, ',')` : sql`group_concat(${value})`
 }
 
 /**

@@ -12,6 +12,7 @@ import type { Sweep } from '../../../primitives/worker/expiry.ts'
 import { replanned } from '../../../store/sql/planner.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../../store/store.ts'
+import { commaList } from './comma-list.ts'
 import { LEAF_SHIFT, SUM_MASK } from './tables.ts'
 
 export const STORED_DIGITS = 3
@@ -28,15 +29,18 @@ export async function readStoredSums(
   buckets: readonly string[],
 ): Promise<{ records: number; sum: number }[]> {
   const numbers = buckets.map((bucket) => Number.parseInt(`1${bucket}`, 16))
-  const select = sql`select bucket, records, digests from ${store.table('replica_sum')}
+  // A driver takes much longer to convert thousands of rows than one text.
+  const select = sql`select ${commaList(store, sql`bucket || ',' || records || ',' || digests`)} as list
+    from ${store.table('replica_sum')}
     where ${store.dialect.isOneOf(sql`bucket`, 'bigint', [TOTAL, ...numbers])}`
   let mustFold = (await store.read(sql`select 1 from ${store.table('replica_change')} limit 1`)).length > 0
   for (;;) {
     while (mustFold) mustFold = await fold(store)
-    const rows = await store.read<Record<'bucket' | 'records' | 'digests', unknown>>(select)
-    const found = new Map(
-      rows.map((row) => [Number(row.bucket), { records: Number(row.records), sum: Number(row.digests) }]),
-    )
+    const [row] = await store.read<{ list: string | null }>(select)
+    const values: number[] = JSON.parse(`[${row?.list ?? ''}]`)
+    const found = new Map<number, { records: number; sum: number }>()
+    for (let at = 0; at < values.length; at += 3)
+      found.set(values[at] as number, { records: values[at + 1] as number, sum: values[at + 2] as number })
     if (found.has(TOTAL)) return numbers.map((number) => found.get(number) ?? { records: 0, sum: 0 })
     mustFold = true
   }

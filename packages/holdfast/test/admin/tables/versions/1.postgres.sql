@@ -904,6 +904,7 @@ create table "holdfast_replica_record" (
   primary key (collection, record_key)
 );
 create index "holdfast_replica_record_hash" on "holdfast_replica_record" (key_hash, digest);
+create index "holdfast_replica_record_changed" on "holdfast_replica_record" (changed_at_ms);
 create index "holdfast_replica_record_dead" on "holdfast_replica_record" ((changed_at_ms + retention_ms))
   where dead = 1;
 create table "holdfast_replica_member" (

@@ -532,6 +532,8 @@ create table if not exists "holdfast_replica_record" (
 --> statement-breakpoint
 create index if not exists "holdfast_replica_record_hash" on "holdfast_replica_record" (key_hash, digest);
 --> statement-breakpoint
+create index if not exists "holdfast_replica_record_changed" on "holdfast_replica_record" (changed_at_ms);
+--> statement-breakpoint
 create index if not exists "holdfast_replica_record_dead" on "holdfast_replica_record" ((changed_at_ms + retention_ms))
   where dead = 1;
 --> statement-breakpoint
