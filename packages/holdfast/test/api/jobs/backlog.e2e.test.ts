@@ -1,7 +1,9 @@
 /** In a backlog, one statement ends some jobs and claims the next. A trigger counts the writes from outside. */
 import { createHash } from 'node:crypto'
-import { describe, expect, it } from 'vitest'
+import { createAdmin } from 'holdfast/admin'
+import { describe, expect, it, onTestFinished } from 'vitest'
 import { until } from '#support/wait'
+import { setFailpointHook } from '../../../src/core/diagnostics/failpoint.ts'
 import { deferred } from '../../../src/core/time/deferred.ts'
 import { silentLog, sql } from '../../../src/index.ts'
 import { freshShop } from '../messages/shop.ts'
@@ -100,6 +102,43 @@ describe('a backlog of jobs', () => {
     await run('drop function refuse() cascade')
     await Promise.all(handles.map((handle) => handle.result()))
     expect(begun).toBe(200)
+  })
+
+  it('keeps the place of a due job that has begun, while its row is locked', async () => {
+    const { hf } = await freshShop('postgres')
+    const [isLocked, mayUnlock] = [deferred<void>(), deferred<void>()]
+    const begun: number[] = []
+    async function work(n: number) {
+      if (begun.push(n) === 1) throw new Error('the first attempt fails')
+      if (n >= 100) await isLocked.promise
+    }
+    const job = hf.job('sync', work, {
+      key: (n) => `customer-${n % 200 === 0 ? 0 : n}`,
+      concurrencyPerKey: 1,
+      retry: { initialDelayMs: 3_600_000 },
+    })
+    const first = await job.start(hf, 0)
+    await hf.worker([job]).start()
+    const admin = createAdmin(hf)
+    await until(async () => (await admin.sagas({ filter: { state: 'retrying' } })).items.length === 1)
+    const later = await job.startMany(hf, inputs(400).slice(1))
+    await until(() => begun.filter((n) => n >= 100).length === 10)
+    await admin.run({ action: 'sagas.retry', filter: { ids: [first.id] } }, { actor: 'ann' })
+    // Such a lock exists if two workers release the jobs of a crashed one.
+    const locking = hf.transaction(async (tx) => {
+      await tx.query(sql`select from holdfast.holdfast_saga where id = ${first.id} for update`)
+      isLocked.resolve()
+      await mayUnlock.promise
+    })
+    await until(() => begun.includes(399))
+    // The claims that follow find no other job.
+    let claims = 0
+    setFailpointHook((name) => void (name === 'saga.picked' && claims++))
+    onTestFinished(() => setFailpointHook(undefined))
+    await until(() => claims > 5)
+    mayUnlock.resolve()
+    await Promise.all([locking, ...[first, ...later].map((handle) => handle.result())])
+    expect(begun.filter((n) => n % 200 === 0)).toEqual([0, 0, 200])
   })
 
   it('ends its jobs while another process holds the lock of their limit', async () => {

@@ -6,7 +6,7 @@
  * look behind the heads that a key blocks. The loader then calls `claimScheduled`.
  */
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
-import { byIndex, constantLimit } from '../../../store/sql/planner.ts'
+import { byIndex, constantLimit, evaluatedOnce, unindexed } from '../../../store/sql/planner.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import type { AnySaga } from '../definition.ts'
@@ -15,6 +15,7 @@ import { type Holder, selectHeldSagas } from '../journal/holders.ts'
 import type { Journal } from '../journal/journal.ts'
 import type { CarriedClaim } from '../journal/journal-statements.ts'
 import { SAGA_COLUMNS } from '../journal/saga-columns.ts'
+import { inIndex } from '../journal/tables.ts'
 import { lockMostUrgent, selectTopRank } from './candidates.ts'
 import { type ClaimedSaga, type HeldRow, hold, lockIdOf, withJournals } from './claim.ts'
 import type { DueKind } from './poll.ts'
@@ -82,24 +83,32 @@ function expressionsOf(store: Store, { holder, quotas, isContested }: QuotaClaim
   const top = isContested ? sql`top as materialized (${selectTopRank(store, quotas, search)}),` : sql``
   const heads = lockMostUrgent(store, search, limit, isContested ? sql`(select rank from top)` : sql`0`)
   const hasKeyLimit = quotas.some(({ saga }) => saga.options.concurrencyPerKey !== undefined)
-  const fitting = hasKeyLimit ? WITHIN_KEY_LIMITS : ALL_PICKED
+  const fitting = hasKeyLimit ? withinKeyLimits(store) : ALL_PICKED
   const ofOthers = selectHeldSagas(store, sql`id`, sql`name = g.kind and holder <> ${holder.owner}`)
   const seenHeld = hasKeyLimit ? sql`array(${ofOthers})` : sql`cast('{}' as text[])`
   return sql`usage as materialized (select g.kind, g.due_at_ms, g.quota, g.concurrency, g.concurrency_per_key,
       case when not (${afterWrites}) then null when g.lock_id is null then cast('{}' as text[])
         else ${store.table('saga_lock_limits')}(g.kind, g.lock_id, ${seenHeld}) end as keys
       from ${rowsOf(store.dialect, 'g', QUOTA, given)}),${top}
-    picked as materialized (select s.id, s.begun as had_begun, s.turn, u.kind as of_kind, s.key,
+    picked as materialized (select s.id, s.begun as had_begun, s.urgency, s.turn, u.kind as of_kind, s.key,
         u.concurrency_per_key - cardinality(array_positions(u.keys, s.key)) as room_of_key
-      from usage as u cross join lateral (select id, begun, coalesce(saga_key, '') as key, row_number() over () as turn from (${heads}) as heads) as s
+      from usage as u cross join lateral (select id, begun, urgency, coalesce(saga_key, '') as key, row_number() over () as turn from (${heads}) as heads) as s
       ${constantLimit(CLAIMED_MAX)}),
     taken as (${hold(store, holder, sql`id = any(array(${fitting}))`)}),
     claimed as (select ${CLAIMED} from taken join picked using (id))`
 }
 
 const ALL_PICKED = sql`select id from picked`
-const WITHIN_KEY_LIMITS = sql`select id from (select id, room_of_key, row_number() over (partition by of_kind, key order by turn) as n
-  from picked) as numbered where n <= room_of_key`
+
+/** A due saga that has begun, and that the claim has skipped because its row is locked, keeps its place in its key. */
+function withinKeyLimits({ table, dialect }: Store): Sql {
+  const skipped = sql`select count(*) from ${table('saga')} as s
+    where name = p.of_kind and urgency = p.urgency + 1 and ${inIndex('urgency')} and poll_at_ms <= ${evaluatedOnce(dialect.nowMs)}
+      and coalesce(saga_key, '') = p.key and ${unindexed(sql`not (id = any(array(${ALL_PICKED})))`)}`
+  return sql`select id from (select id, had_begun, urgency, of_kind, key, room_of_key,
+      row_number() over (partition by of_kind, key order by turn) as n from picked) as p
+    where n <= room_of_key - case when had_begun = 1 then 0 else (${skipped}) end`
+}
 
 /** All claims lock the limits in one order, so they cannot deadlock. */
 function inLockOrder(quotas: readonly Quota[]): Quota[] {
