@@ -122,8 +122,8 @@ export interface Membership extends Partial<SyncStatements> {
   hold(promise: StatementPromise<unknown>): void
   /** Reports that the call has succeeded, or has thrown synchronously. */
   leave(): void
-  /** Makes COMMIT fail even if the application catches the error. Undefined for synchronous drivers. */
-  doom?(cause: unknown): void
+  /** Makes COMMIT fail even if the application catches the error. */
+  doom(cause: unknown): void
   afterCommit(hook: () => void): void
 }
 

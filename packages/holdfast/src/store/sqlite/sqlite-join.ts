@@ -56,6 +56,16 @@ export function adoptSqliteSync(db: SqliteDatabaseLike): SyncMembership {
     return connection.run(statement)
   }
 
+  const checksForeignKeys = () => read('select foreign_keys from pragma_foreign_keys')[0]?.foreign_keys === 1
+
+  function insertMarker(): number {
+    db.exec(
+      'create temp table if not exists holdfast_call (id integer primary key, unfinished integer references holdfast_call deferrable initially deferred)',
+    )
+    read('insert into temp.holdfast_call values (?, 0)', ++lastMarker)
+    return lastMarker
+  }
+
   function leave(): void {
     if (marker !== undefined && isOpen(db) && isMarked(marker))
       read('delete from temp.holdfast_call where id = ?', marker)
@@ -65,19 +75,20 @@ export function adoptSqliteSync(db: SqliteDatabaseLike): SyncMembership {
     statements: statementsOf(async (statement) => runSync(statement)),
     runSync,
     hold(promise) {
-      if (read('select foreign_keys from pragma_foreign_keys')[0]?.foreign_keys !== 1) {
+      if (!checksForeignKeys()) {
         throw new HoldfastError('UNSUPPORTED', {
           reason: 'an asynchronous call on a synchronous SQLite connection needs "pragma foreign_keys = on"',
         })
       }
-      db.exec(
-        'create temp table if not exists holdfast_call (id integer primary key, unfinished integer references holdfast_call deferrable initially deferred)',
-      )
-      marker = ++lastMarker
-      read('insert into temp.holdfast_call values (?, 0)', marker)
+      marker = insertMarker()
       promise.whenFailureIsSeen = leave
     },
     leave,
+    doom(cause) {
+      const owner = borrowedClients.get(db)?.owner
+      if (owner !== undefined) owner.doom(cause)
+      else if (isOpen(db) && checksForeignKeys()) insertMarker()
+    },
     afterCommit(hook) {
       const owner = borrowedClients.get(db)?.owner
       if (owner === undefined) afterEnd(db, hook)

@@ -21,7 +21,7 @@ export class JoinedScope extends Scope implements JoinedTransaction {
 
   override doom(cause: unknown): void {
     super.doom(cause)
-    this.membership.doom?.(cause)
+    this.membership.doom(cause)
   }
 
   /** Runs the statement synchronously. If the driver is asynchronous, runs nothing and returns undefined. */

@@ -288,6 +288,14 @@ describe.each(variants)('$version $name on $driver with $options', (setup) => {
         expect(await counts(TABLES)).toEqual([1, 1, 0, 1, 1])
       })
 
+      it('does not commit after a stale fence, even if the error is caught', async () => {
+        await hf.transaction((tx) => fence(hf, tx, token(2n)))
+        const ended = withItem((tx) => expect(() => fence(hf, tx, token(1n))).toThrow('stale'))
+        await expect(ended).rejects.toThrow(/FOREIGN KEY/)
+        await withItem(() => {})
+        expect(await count('item')).toBe(1)
+      })
+
       it('blocks COMMIT during an asynchronous call, and keeps the call out of the next transaction', async () => {
         let late: unknown
         const ended = withItem((tx) => {
