@@ -29,7 +29,7 @@ describe.each(storeKinds)('on %s', (kind) => {
         theirs.update(tx, 'likes', 'soup', (likes, writer) => other.pnCounter.add(likes, writer, 10)),
       ]),
     )
-    expect(pnCounter.total((await ours.get('likes', 'soup')).value)).toBe(11n)
+    expect(pnCounter.total((await ours.get('likes', 'soup')).value ?? pnCounter.empty)).toBe(11n)
   })
 
   it('a job cannot skip a call by sending it through the other copy', async () => {

@@ -1,5 +1,7 @@
 /** Connects the store's transactions to the objects that the application's callbacks receive. */
 
+import { types } from 'node:util'
+import { HoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import type { Store, Transaction } from '../store.ts'
 import { enclosingScopes, isReplayed } from '../transaction/enclosing-scope.ts'
@@ -18,7 +20,19 @@ export function applicationTx<Tx>(tx: Transaction): Tx {
 export async function callApplication<T>(txs: readonly Transaction[], code: () => T): Promise<Awaited<T>> {
   const result = await code()
   for (const tx of txs as readonly (Transaction & Scope)[]) tx.hasCallbackReturned = true
+  if (isLazyQuery(Array.isArray(result) ? result[0] : result))
+    throw new HoldfastError('CONFIG_INVALID', {
+      subject: 'transaction',
+      problems: ['the callback has returned a query that has not run; call its execute(), or await it'],
+    })
   return result
+}
+
+/** The queries of Kysely and TypeORM run only by `execute`. Those of Drizzle, Knex and Prisma run only if they are awaited. */
+function isLazyQuery(value: unknown): boolean {
+  const { then, execute, toOperationNode, getQuery } = Object(value)
+  if (typeof then === 'function') return !types.isPromise(value)
+  return typeof execute === 'function' && typeof (toOperationNode ?? getQuery) === 'function'
 }
 
 /**

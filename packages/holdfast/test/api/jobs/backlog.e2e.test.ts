@@ -120,7 +120,7 @@ describe('a backlog of jobs', () => {
     const first = await job.start(hf, 0)
     await hf.worker([job]).start()
     const admin = createAdmin(hf)
-    await until(async () => (await admin.sagas({ filter: { state: 'retrying' } })).items.length === 1)
+    await until(async () => (await admin.sagas({ filter: { state: 'retrying' } }))?.items.length === 1)
     const later = await job.startMany(hf, inputs(400).slice(1))
     await until(() => begun.filter((n) => n >= 100).length === 10)
     await admin.run({ action: 'sagas.retry', filter: { ids: [first.id] } }, { actor: 'ann' })

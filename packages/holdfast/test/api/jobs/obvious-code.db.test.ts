@@ -1,11 +1,17 @@
 /** The first program that comes to mind must give the right result, or be refused before it commits. */
+import { drizzle } from 'drizzle-orm/node-postgres'
+import { pgTable, text } from 'drizzle-orm/pg-core'
 import { HoldfastError, type JobDefinition, type OwnTransaction } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'
+import { holdfast as withDrizzle } from 'holdfast/drizzle'
 import { callStep, sagaStep } from 'holdfast/http'
+import { holdfast } from 'holdfast/kysely'
 import { fence, mergeVersioned } from 'holdfast/lock'
 import { createReplica } from 'holdfast/replica'
 import { advance } from 'holdfast/testing'
-import { describe, expect, it } from 'vitest'
+import { Kysely, PostgresDialect } from 'kysely'
+import pg from 'pg'
+import { describe, expect, it, onTestFinished } from 'vitest'
 import { z } from 'zod'
 import { storeKinds } from '#support/stores'
 import { freshShop, record } from '../messages/shop.ts'
@@ -284,4 +290,31 @@ describe.each(storeKinds)('on %s', (kind) => {
     if (kind === 'sqlite') expect((await changed).version).toBe('3')
     else await expect(changed).rejects.toThrow('"tags"')
   })
+})
+
+it('a query of Kysely that was never executed does not pass for a write', async () => {
+  const { url, effects } = await freshShop('postgres')
+  const pool = new pg.Pool({ connectionString: url })
+  const db = new Kysely<{ effect: { what: string } }>({ dialect: new PostgresDialect({ pool }) })
+  const hf = holdfast(db, { pool })
+  onTestFinished(() => hf.close().then(() => db.destroy()))
+  const insert = (tx: typeof db) => tx.insertInto('effect').values({ what: 'written' })
+  const job = hf.job('write', (_, { transaction }) => transaction('write', insert))
+  await hf.worker([job]).start()
+  for (const run of [
+    () => hf.transaction(insert),
+    () => hf.once({ idempotencyKey: 'a' }, (tx) => Promise.all([tx, tx].map(insert))),
+    () => job.run(),
+  ])
+    await expect(run()).rejects.toThrow('call its execute()')
+  expect(await effects()).toEqual([])
+})
+
+it('a list of queries of Drizzle that nobody awaits does not pass for writes', async () => {
+  const db = drizzle((await freshShop('postgres')).url)
+  const hf = withDrizzle(db)
+  onTestFinished(() => hf.close().then(() => db.$client.end()))
+  const effect = pgTable('effect', { what: text() })
+  const writing = hf.transaction((tx) => ['a', 'b'].map((what) => tx.insert(effect).values({ what })))
+  await expect(writing).rejects.toThrow('a query that has not run')
 })
