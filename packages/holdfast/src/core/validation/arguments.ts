@@ -102,5 +102,6 @@ export function show(value: unknown): string {
   if (typeof value === 'string') return JSON.stringify(withoutLogins(value.slice(0, 1_000)).slice(0, 40))
   if (Array.isArray(value)) return 'an array'
   if (typeof value === 'function') return 'a function'
+  if (typeof value === 'bigint') return `${value}n`
   return typeof value === 'object' && value !== null ? 'an object' : String(value)
 }

@@ -10,7 +10,7 @@ export function isCron(cron: string, timezone: string | undefined): Check {
   } catch {
     // The problem is reported below.
   }
-  return `cannot read the cron expression ${show(cron)} or the timezone`
+  return `cannot read the cron expression ${show(cron)}${timezone === undefined ? '' : ` or the timezone ${show(timezone)}`}`
 }
 
 /** Returns the first scheduled time after `after`, or null if none exists. */
