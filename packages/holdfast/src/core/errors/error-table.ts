@@ -598,7 +598,7 @@ const replicaErrors = {
     message: (d: { readonly collection: string; readonly siblings: number }) =>
       `a record of "${d.collection}" has ${d.siblings} concurrent versions; read them, then put the merged value with the returned context`,
     cause:
-      '`update` found several values in a `multi-value` record, or a write would exceed `maxSiblings` concurrent versions. The HTTP status is 409.',
+      '`update` or a read of `value` found several values in a `multi-value` record, or a write would exceed `maxSiblings` concurrent versions. The HTTP status is 409.',
     remedy: 'Read the record with `get`, merge its `values`, and `put` the result with the returned context.',
   },
   REPLICA_MERGE_FAILED: {

@@ -5,6 +5,7 @@
  *
  * `replica.update` and a map's `update` therefore *lend* the state to the function. While the loan lasts, the state
  * and all states that are derived from it are changed under the lender's name, and only they are accepted as the result.
+ * A merge is not such a state: its other half may use the same names and numbers for other changes, as another record does.
  */
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { INTERNALS } from '../../core/validation/private-keys.ts'
@@ -33,7 +34,7 @@ export function lend<S>(subject: string, kind: Mergeable<S>, state: S, writer: R
         subject,
         lending === undefined ||
           lending.loanOf(result) === loan ||
-          `the change function must return its argument, changed with the methods of ${kind.kind}; any other state could lose changes`,
+          `the change function must return its argument, changed with the methods of ${kind.kind} other than merge; any other state could lose changes`,
       )
       return result
     },
@@ -56,12 +57,8 @@ export function lendable<Kind extends object>(kind: Kind, ...changes: (keyof Kin
       return attach(method(state, loan.writer, ...rest), loan)
     }
   }
-  const merge: Method = (a, b) => {
-    const [merged, loan] = [(methods.merge as Method)(a, b), loanOf(a) ?? loanOf(b)]
-    return loan === undefined ? merged : attach(merged, loan)
-  }
   const changing = Object.fromEntries(changes.map((name) => [name, underLoan(methods[name] as Method)]))
-  return { ...kind, ...changing, merge, [INTERNALS]: LENDING }
+  return { ...kind, ...changing, [INTERNALS]: LENDING }
 }
 
 /** Returns a copy, because the state may be shared, as `empty` is. */

@@ -6,7 +6,7 @@ import type { Store, Transaction } from '../../store/store.ts'
 import type { Collection } from './collection.ts'
 import { contextOf, encodeContext } from './context.ts'
 import { recordExists } from './policy.ts'
-import type { FoundRecord } from './read.ts'
+import { type FoundRecord, guardValue } from './read.ts'
 import { loadRecords, readRows, rowBytes } from './record-rows.ts'
 import { readValue } from './values.ts'
 
@@ -58,7 +58,8 @@ export async function listRecords(
       versions: [],
       error,
     }))
-    records.push({ key: id.key, ...reading, context: encodeContext(id, contextOf(state, collection.merge)) })
+    const context = encodeContext(id, contextOf(state, collection.merge))
+    records.push(guardValue(collection, { key: id.key, ...reading, context }))
   }
   return { records, next }
 }

@@ -44,15 +44,27 @@ export async function readLocalRecord(
     throwIfAborted(signal)
     const state = (await loadRecord(on, record)) ?? recordState.empty
     if (atLeast === undefined || atLeast === '' || (await hasReceived(on, record, state, atLeast))) {
-      return {
+      return guardValue(collection, {
         ...(await readValue(collection, state)),
         context: encodeContext(record, contextOf(state, collection.merge)),
-      }
+      })
     }
     const leftMs = endMs - clock.monotonic()
     if (leftMs <= 0) throw new HoldfastError('REPLICA_BEHIND', { collection: collection.name, replica: id })
     await clock.sleep(Math.min(POLL_MS, leftMs), signal)
   }
+}
+
+/** Makes `value` throw if there are several values. A caller would take undefined for a missing record, and overwrite them all. */
+export function guardValue<Found extends FoundRecord>({ name }: Collection, found: Found): Found {
+  const siblings = found.values.length
+  if (siblings <= 1) return found
+  return Object.defineProperty(found, 'value', {
+    enumerable: false,
+    get() {
+      throw new HoldfastError('REPLICA_SIBLINGS', { collection: name, siblings })
+    },
+  })
 }
 
 /** Returns whether this store has caught up with the context `atLeast`. */

@@ -47,10 +47,24 @@ describe('a value that merges', () => {
         await expect(replica.update(tx, 'likes', 'soup', (_, writer) => like(state, writer))).rejects.toThrow(
           'must return its argument',
         )
-      const foreign = like(pnCounter.empty, 'phone')
-      await replica.update(tx, 'likes', 'soup', (count) => pnCounter.merge(foreign, count))
     })
-    expect(total(await replica.get('likes', 'soup'))).toBe(2)
+    expect(total(await replica.get('likes', 'soup'))).toBe(1)
+  })
+
+  it('cannot be merged with a state whose changes may have the same numbers', async () => {
+    const [{ hf, replica }] = await openBoth({ cart: { merge: set } })
+    await replica.update(hf, 'cart', 'ada', (cart, writer) => set.add(cart, writer, 'soup'))
+    await replica.update(hf, 'cart', 'guest', (cart, writer) => set.add(cart, writer, 'tea'))
+    const { value: guest = set.empty } = await replica.get('cart', 'guest')
+    const changes: ((cart: typeof guest, writer: string) => typeof guest)[] = [
+      (cart) => set.merge(cart, guest),
+      (cart, writer) => set.merge(set.add(set.empty, writer, 'bread'), cart),
+      (cart, writer) => set.merge(set.add(cart, writer, 'salt'), set.add(cart, writer, 'oil')),
+      (cart, writer) => set.add(set.merge(cart, guest), writer, 'salt'),
+    ]
+    for (const change of changes)
+      await expect(replica.update(hf, 'cart', 'ada', change)).rejects.toThrow('must return its argument')
+    expect(set.elements((await replica.get('cart', 'ada')).value ?? set.empty)).toEqual(['soup'])
   })
 
   it('counts the changes of members that pass the same name', async () => {
@@ -254,4 +268,17 @@ it('a misspelled collection is refused, or logged by the member that receives it
   await b.put('orders', 'k', 1)
   await b.pull(a)
   expect(a.warnings).toEqual([expect.stringMatching(/has not declared.*"orders"/)])
+})
+
+it('a conflict cannot be taken for a missing record', async () => {
+  const [a, b] = await openBoth({ allergens: { merge: 'multi-value' } })
+  await a.put('allergens', 'soup', ['celery'])
+  await b.put('allergens', 'soup', ['milk'])
+  await a.pull(b)
+  const found = [await a.replica.get('allergens', 'soup'), ...(await a.replica.list('allergens')).records]
+  expect(found).toHaveLength(2)
+  for (const record of found) {
+    expect(() => record.value).toThrow('2 concurrent versions')
+    expect(JSON.parse(JSON.stringify(record)).values).toEqual([['celery'], ['milk']])
+  }
 })
