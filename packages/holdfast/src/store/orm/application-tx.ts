@@ -30,9 +30,11 @@ export async function callApplication<T>(txs: readonly Transaction[], code: () =
 
 /** The queries of Kysely and TypeORM run only by `execute`. Those of Drizzle, Knex and Prisma run only if they are awaited. */
 function isLazyQuery(value: unknown): boolean {
-  const { then, execute, toOperationNode, getQuery } = Object(value)
-  if (typeof then === 'function') return !types.isPromise(value)
-  return typeof execute === 'function' && typeof (toOperationNode ?? getQuery) === 'function'
+  if (typeof value !== 'object' || value === null) return false
+  // A proxy, such as an assertion of Chai, may throw if a missing member is read.
+  const has = (method: string) => method in value && typeof Reflect.get(value, method) === 'function'
+  if (has('then')) return !types.isPromise(value)
+  return has('execute') && (has('toOperationNode') || has('getQuery'))
 }
 
 /**
