@@ -6,6 +6,7 @@ import { checkArguments, isFunction, isName } from '../core/validation/arguments
 import { defaultsOf, resolveOptions } from '../core/validation/option-schemas.ts'
 import { ConsumerOptions } from '../messaging/inbox/consumer-options.ts'
 import { IDEMPOTENCY_RECORD_KEY_MAX } from '../primitives/idempotency/record-key.ts'
+import { checkHasRun } from '../store/orm/application-tx.ts'
 import { callIn } from '../store/orm/call-in.ts'
 import type { AnyTransaction } from '../store/store.ts'
 import { checkStepCall } from '../workflows/participant/call-options.ts'
@@ -88,7 +89,8 @@ export function sagaHandler<Tx, Data>(
         barrier.run(open, call, async () => {
           hasRun = true
           const sagaId = parseIdentity(call.saga)?.id ?? call.saga
-          await handler(tx, data, { ...context, sagaId, step: call.step, replyTo: replyAddressOf(headers) })
+          const replyTo = replyAddressOf(headers)
+          checkHasRun(await handler(tx, data, { ...context, sagaId, step: call.step, replyTo }))
         }),
       )
     } catch (error) {

@@ -33,7 +33,7 @@ import { type ReceivedMessage, storableName } from '../messaging/inbox/received-
 import { EVENT_RETENTION_MS } from '../messaging/queue/retention.ts'
 import { writeIdempotencyRecord } from '../primitives/idempotency/record.ts'
 import { IDEMPOTENCY_RECORD_KEY_MAX } from '../primitives/idempotency/record-key.ts'
-import { applicationTx } from '../store/orm/application-tx.ts'
+import { applicationTx, checkHasRun } from '../store/orm/application-tx.ts'
 import { stepsIn } from '../store/orm/call-in.ts'
 import type { AnyTransaction, Transaction } from '../store/store.ts'
 import { runSteps } from '../store/transaction/steps.ts'
@@ -398,7 +398,7 @@ export function defineTopic<Tx, E extends Events>(
         const event = await toEvent(open, defined, message, (type) => handlers.has(type))
         if (event === undefined) return
         const { type, data, ...info } = event
-        await handlers.get(type)?.(applicationTx<Tx>(open), data, { ...info, ...context })
+        checkHasRun(await handlers.get(type)?.(applicationTx<Tx>(open), data, { ...info, ...context }))
       }
       const defined = define('topic.consumer', name, { ...tuning, handler, maxBatchSize: 1 })
       return defined
@@ -411,7 +411,8 @@ export function defineTopic<Tx, E extends Events>(
         const received = []
         for (const message of messages) received.push(await toEvent(open, defined, message, () => true))
         const events = received.filter((event) => event !== undefined)
-        if (events.length > 0) await handler(applicationTx<Tx>(open), events as ReceivedEvent<E>[], context)
+        if (events.length > 0)
+          checkHasRun(await handler(applicationTx<Tx>(open), events as ReceivedEvent<E>[], context))
       }
       const defined = define('topic.batchConsumer', name, { ...tuning, batchHandler })
       return defined

@@ -20,12 +20,17 @@ export function applicationTx<Tx>(tx: Transaction): Tx {
 export async function callApplication<T>(txs: readonly Transaction[], code: () => T): Promise<Awaited<T>> {
   const result = await code()
   for (const tx of txs as readonly (Transaction & Scope)[]) tx.hasCallbackReturned = true
+  checkHasRun(result)
+  return result
+}
+
+/** @throws CONFIG_INVALID if the result of a callback is a query that has not run, or a list of such queries */
+export function checkHasRun(result: unknown): void {
   if (isLazyQuery(Array.isArray(result) ? result[0] : result))
     throw new HoldfastError('CONFIG_INVALID', {
       subject: 'transaction',
       problems: ['the callback has returned a query that has not run; call its execute(), or await it'],
     })
-  return result
 }
 
 /** The queries of Kysely and TypeORM run only by `execute`. Those of Drizzle, Knex and Prisma run only if they are awaited. */

@@ -300,13 +300,34 @@ it('a query of Kysely that was never executed does not pass for a write', async 
   onTestFinished(() => hf.close().then(() => db.destroy()))
   const insert = (tx: typeof db) => tx.insertInto('effect').values({ what: 'written' })
   const job = hf.job('write', (_, { transaction }) => transaction('write', insert))
-  await hf.worker([job]).start()
+  const saga = hf.saga('step', (s) => s.transaction('write', insert))
+  await hf.worker([job, saga]).start()
+  const route = sagaStep(hf, { do: insert })
+  const call = { saga: 'a', step: 'a', phase: 'do', epoch: 1n, input: 1, fetch: through(route) } as const
+  await expect(callStep('http://a/write', call)).rejects.toThrow()
   for (const run of [
+    () => saga.run(),
     () => hf.transaction(insert),
     () => hf.once({ idempotencyKey: 'a' }, (tx) => Promise.all([tx, tx].map(insert))),
     () => job.run(),
   ])
     await expect(run()).rejects.toThrow('call its execute()')
+
+  const undone = hf.saga('undone', async (s) => {
+    await s.transaction('nothing', () => {}, { compensate: insert })
+    throw new Error('the saga fails')
+  })
+  const topic = hf.topic('t', { events: { placed: z.number() }, key: String })
+  const once = { retry: { maxAttempts: 1 } }
+  const consumers = [
+    topic.consumer('single', { placed: insert }, once),
+    topic.batchConsumer('batch', insert, once),
+  ]
+  const stuck = await undone.start(hf)
+  await topic.publish(hf, 'placed', 1)
+  await hf.worker([undone, ...consumers]).drain()
+  expect(await stuck.state()).not.toBe('failed')
+  expect((await createAdmin(hf).deadLetters({}))?.items).toHaveLength(2)
   expect(await effects()).toEqual([])
 })
 
