@@ -83,7 +83,8 @@ describe.each(inThisRun(storeKinds))('a replica on %s', (kind) => {
     await paris.store.transaction((tx) => paris.replica.put(tx, 'cart', 'k', ['plum']))
     await exchange(berlin, paris)
     const read = await paris.replica.get('cart', 'k')
-    expect(read).toMatchObject({ exists: true, value: undefined, values: [['pear'], ['plum']] })
+    expect(read).toMatchObject({ exists: true, values: [['pear'], ['plum']] })
+    expect(() => read.value).toThrow('2 concurrent versions')
     const { context } = read
     await paris.store.transaction((tx) => paris.replica.put(tx, 'cart', 'k', ['pear', 'plum'], { context }))
     await exchange(paris, berlin)
