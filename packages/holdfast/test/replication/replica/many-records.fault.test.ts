@@ -22,6 +22,7 @@ it(`a new member fetches ${RECORDS} records in a small heap and across a kill, a
     })
   await office.pull(shop)
   for (let n = 0; n < RECORDS; n += 1_000) await write(office, n, 1_000)
+  const writtenAtMs = Date.now()
 
   const env = { NODE_OPTIONS: '--max-old-space-size=48' }
   const start = () =>
@@ -34,7 +35,8 @@ it(`a new member fetches ${RECORDS} records in a small heap and across a kill, a
   await first.kill()
   expect((await shop.replica.status()).records).toBeLessThan(RECORDS)
   const second = start()
-  await until(async () => (await shop.replica.staleness()).staleMs !== null)
+  // The first exchange, before the writes, has already given the shop a staleness.
+  await until(async () => Date.now() - writtenAtMs > ((await shop.replica.staleness()).staleMs ?? Infinity))
   await second.kill()
   expect((await shop.replica.status()).records).toBe(RECORDS)
   expect(office.traffic.bytes).toBeLessThan(Number(stored?.bytes) * 1.45)
@@ -48,9 +50,10 @@ it(`a new member fetches ${RECORDS} records in a small heap and across a kill, a
     await reader.pull(writer)
     expect(writer.traffic.requests).toBeLessThanOrEqual(5)
     expect(writer.traffic.bytes).toBeLessThanOrEqual(100_000)
-    // Only equal checksums end an exchange after two requests.
-    writer.traffic.requests = 0
+    // Only equal checksums make an exchange this small.
+    Object.assign(writer.traffic, { requests: 0, bytes: 0 })
     await reader.pull(writer)
     expect(writer.traffic.requests).toBe(2)
+    expect(writer.traffic.bytes).toBeLessThan(1_000)
   }
 })
