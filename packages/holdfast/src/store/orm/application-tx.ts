@@ -33,7 +33,7 @@ export function checkHasRun(result: unknown): void {
     })
 }
 
-/** The queries of Kysely and TypeORM run only by `execute`. Those of Drizzle, Knex and Prisma run only if they are awaited. */
+/** The queries of Kysely and TypeORM run only by `execute`. The queries of Drizzle, Knex and Prisma run only if they are awaited. */
 function isLazyQuery(value: unknown): boolean {
   if (typeof value !== 'object' || value === null) return false
   // A proxy, such as an assertion of Chai, may throw if a missing member is read.
