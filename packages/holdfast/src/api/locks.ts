@@ -209,7 +209,7 @@ export function defineLeader(
  * resets the fence. It accepts the same token again only from the same holder. The fence row stays locked until
  * COMMIT, so other holders wait. A stale holder can still write until the next holder calls `fence`.
  *
- * @throws STALE_FENCE if a newer holder has written. The transaction then cannot commit.
+ * @throws STALE_FENCE if a newer holder has written. The transaction then cannot commit; the guarantees name the exceptions.
  * @see Kleppmann, "How to do distributed locking" (2016)
  * @example
  * ```ts
