@@ -125,11 +125,20 @@ def test_django_converts_values_and_updates_only_the_given_instance(dishes):
     update_versioned(dish, {"size": small, "extras": {"a": [1]}, "price": models.F("price") + 5, **own})
     assert (dish.price, dish.version) == (5, before[0] + 1) and dish.changed_at > before[1]
     assert dishes.filter(pk=dish.pk, size=small, extras={"a": [1]}, version=dish.version, **own).exists()
-    for instance, expected in ((stale, None), (dish, before[0])):
+    for instance, expected in ((stale, {}), (dish, {"expected": before[0]})):
         with pytest.raises(VersionConflictError):
-            update_versioned(instance, {"price": 9}, expected=expected)
+            update_versioned(instance, {"price": 9}, **expected)
     assert (stale.price, stale.version, stale.changed_at) == (0, *before)
     assert dishes.get(pk=dish.pk).price == 5
+
+
+@on("django")
+def test_django_refuses_an_empty_version_from_a_form(dishes):
+    dish = dishes.create()
+    for expected in (None, "", str(dish.version)):
+        with raises("CONFIG_INVALID", "expected must be an int"):
+            update_versioned(dish, {"price": 9}, expected=expected)
+    assert dishes.get(pk=dish.pk).price == 0
 
 
 @on("django")

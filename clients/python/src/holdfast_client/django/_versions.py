@@ -10,12 +10,15 @@ from django.db import models, router, transaction
 from .._checks import INT64_MAX, check, is_count
 from ..errors import VersionConflictError
 
+_AS_LOADED: Any = object()
+"""The default of `expected`. An empty field of a form, None, must not select it."""
+
 
 def update_versioned(
     instance: models.Model,
     changes: Mapping[str, object],
     *,
-    expected: int | None = None,
+    expected: int = _AS_LOADED,
     field: str = "version",
 ) -> None:
     """Applies `changes` to the instance's row if the row still has the expected version, and increases it.
@@ -25,17 +28,18 @@ def update_versioned(
     no signals, but it does set `auto_now` fields. Every other writer of the row must increase the version.
 
     Raises VersionConflictError if the row was changed or deleted. The row and the instance are then
-    unchanged, and the transaction stays usable.
+    unchanged, and the transaction stays usable. Raises InvalidArgumentError if `expected` is not an int.
     """
     meta: Any = instance._meta
     column = meta.get_field(field)
     # Reading a deferred version would load the current one, and every update would succeed.
-    version: Any = vars(instance).get(column.attname) if expected is None else expected
+    version: Any = vars(instance).get(column.attname) if expected is _AS_LOADED else expected
+    source = f"the version (was {field} deferred?)" if expected is _AS_LOADED else "expected"
     check(
         "update_versioned",
         not instance._state.adding or "the instance must be saved first",
         isinstance(column, models.IntegerField) or f"{field} must be an integer field",
-        is_count(f"the version (was {field} deferred?)", version, -INT64_MAX, INT64_MAX - 1),
+        is_count(source, version, -INT64_MAX, INT64_MAX - 1),
         not any(name in (field, "pk") or meta.get_field(name).primary_key for name in changes)
         or "changes must not contain the version or the primary key",
     )
