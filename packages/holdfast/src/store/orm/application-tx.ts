@@ -24,21 +24,24 @@ export async function callApplication<T>(txs: readonly Transaction[], code: () =
   return result
 }
 
-/** @throws CONFIG_INVALID if the result of a callback is a query that has not run, or a list of such queries */
+/** @throws CONFIG_INVALID if the result of a callback is a query that has not run, or a list with such a query */
 export function checkHasRun(result: unknown): void {
-  if (isLazyQuery(Array.isArray(result) ? result[0] : result))
+  if (Array.isArray(result) ? result.some(isLazyQuery) : isLazyQuery(result))
     throw new HoldfastError('CONFIG_INVALID', {
       subject: 'transaction',
       problems: ['the callback has returned a query that has not run; call its execute(), or await it'],
     })
 }
 
-/** The queries of Kysely and TypeORM run only by `execute`. The queries of Drizzle, Knex and Prisma run only if they are awaited. */
+/**
+ * The queries of Kysely, TypeORM and MikroORM run only by `execute`. The queries of Drizzle, Knex, Prisma and postgres.js
+ * run only if they are awaited. Those of postgres.js are real promises.
+ */
 function isLazyQuery(value: unknown): boolean {
   if (typeof value !== 'object' || value === null) return false
   // A proxy, such as an assertion of Chai, may throw if a missing member is read.
   const has = (method: string) => method in value && typeof Reflect.get(value, method) === 'function'
-  if (has('then')) return !types.isPromise(value)
+  if (has('then')) return !types.isPromise(value) || Reflect.get(value, 'executed') === false
   return has('execute') && (has('toOperationNode') || has('getQuery'))
 }
 

@@ -115,6 +115,31 @@ describe.each(variants)('$version $name on $driver with $options', (setup) => {
     })
   }
 
+  it.each([
+    ['a query', (insert) => insert(1), 1],
+    ['a list of queries', (insert) => [1, 2].map(insert), 2],
+    ['a list that starts with a gap', (insert) => [1, 2].map((id) => id > 1 && insert(id)), 1],
+  ] satisfies [string, (insert: (id: number) => unknown) => unknown, number][])(
+    'writes all or fails if a callback returns %s that it has not run',
+    async (_, build, rows) => {
+      const { lazyInsert } = db
+      const writing = hf.transaction((tx) =>
+        lazyInsert
+          ? build((id) => lazyInsert(tx, id))
+          : Promise.all([build((id) => db.insert(tx, id))].flat()),
+      )
+      const expected = await writing.then(
+        () => rows,
+        (error) => {
+          // Old versions of Kysely refuse to be awaited.
+          expect(error.message).toMatch(/a query that has not run|don't await/)
+          return 0
+        },
+      )
+      expect(await count('item')).toBe(expected)
+    },
+  )
+
   describe.each(isSync ? ['Holdfast'] : ['Holdfast', 'the application'])(
     'in a transaction of %s',
     (opener) => {

@@ -18,6 +18,8 @@ export interface Library {
   nested(tx: Foreign, work: Work): PromiseLike<unknown>
   /** Writes a row of `item` in the library's usual way. */
   insert(tx: Foreign, id: number): unknown
+  /** Builds such a write without running it, if the library's queries are lazy. */
+  lazyInsert?(tx: Foreign, id: number): unknown
   raw(tx: Foreign, text: string): unknown
   /** The pool that the library shares with Holdfast, if it accepts one. */
   readonly pool?: Foreign
@@ -132,6 +134,7 @@ const drizzleOf =
       transaction: async (work) => root.transaction(work),
       nested: async (tx, work) => tx.transaction(work),
       insert: (tx, id) => tx.insert(item).values({ id })[isSync ? 'run' : 'execute'](),
+      lazyInsert: (tx, id) => tx.insert(item).values({ id }),
       raw: (tx, text) => (isSync ? tx.run(statement(text)) : tx.execute(statement(text)).execute()),
       close: () => closeClient(client),
     }
@@ -150,6 +153,7 @@ export const libraries = {
       connect: (options, copy = adapters) => copy.onPostgresJs(root, options),
       transaction: (work) => root.begin(work),
       nested: (tx, work) => tx.savepoint(work),
+      lazyInsert: (tx, id) => tx`insert into item (id) values (${id})`,
       close: () => root.end({ timeout: 0 }),
     }
   },
@@ -190,6 +194,7 @@ export const libraries = {
       connect: (options, copy = adapters) => copy.onKysely(root, options),
       transaction: (work) => root.transaction().execute(async (tx: Foreign) => work(tx)),
       insert: (tx, id) => tx.insertInto('item').values({ id }).execute(),
+      lazyInsert: (tx, id) => tx.insertInto('item').values({ id }),
       close: () => closeClient(client),
     }
   },
@@ -208,6 +213,7 @@ export const libraries = {
       transaction: (work) => source.transaction(work),
       nested: (tx, work) => tx.transaction(work),
       insert: (tx, id) => tx.getRepository(item).save({ id }),
+      lazyInsert: (tx, id) => tx.createQueryBuilder().insert().into(item).values({ id }),
       raw: (tx, text) => tx.query(text),
       close: () => source.destroy(),
     }
@@ -225,6 +231,7 @@ export const libraries = {
       transaction: (work) => root.transaction(async (tx: Foreign) => work(tx)),
       nested: (tx, work) => tx.transaction(async (inner: Foreign) => work(inner)),
       insert: async (tx, id) => await tx('item').insert({ id }),
+      lazyInsert: (tx, id) => tx('item').insert({ id }),
       raw: (tx, text) => tx.raw(text).then(),
       close: () => root.destroy(),
     }
@@ -258,6 +265,7 @@ export const libraries = {
       transaction: (work) => orm.em.fork().transactional(work),
       nested: (em, work) => em.transactional(work),
       insert: (em, id) => em.persist(em.create(item, { id })).flush(),
+      lazyInsert: (em, id) => em.createQueryBuilder(item).insert({ id }),
       raw: (em, text) => em.execute(text, [], /^select/.test(text) ? 'all' : 'run'),
       close: () => orm.close(),
     }
@@ -283,6 +291,7 @@ export const libraries = {
       nested: (tx, work) =>
         tx.$transaction?.(async (inner: Foreign) => work(inner)) ?? plain.nested(tx, work),
       insert: (tx, id) => tx.item.create({ data: { id } }).then(),
+      lazyInsert: (tx, id) => tx.item.create({ data: { id } }),
       close: () => root.$disconnect().then(() => pool?.end()),
     }
   },
