@@ -95,6 +95,10 @@ export async function ownKafka({
 
 function nodeIn(folder: string, port: number, jvm: readonly string[]): OwnServer {
   let pid: number | undefined
+  function checkRuns(started: number): void {
+    if (!hasEnded(started)) return
+    throw new Error(`Kafka has ended:\n${readFileSync(join(folder, 'output.log'), 'utf8').slice(-3_000)}`)
+  }
   return {
     url: `kafka://127.0.0.1:${port}`,
     folder,
@@ -111,10 +115,11 @@ function nodeIn(folder: string, port: number, jvm: readonly string[]): OwnServer
       writeFileSync(join(folder, 'group'), String(pid))
       const started = pid
       await until(() => hasEnded(started) || isListening(port), { intervalMs: 100, what: 'Kafka to start' })
-      if (hasEnded(started)) throw new Error(readFileSync(join(folder, 'output.log'), 'utf8').slice(-3_000))
+      checkRuns(started)
     },
     async kill() {
       if (!pid) return
+      checkRuns(pid)
       process.kill(-pid, 'SIGKILL')
       pid = undefined
       rmSync(join(folder, 'group'))
