@@ -8,6 +8,10 @@ let db: FreshPool
 let catalog: SqlCatalog
 beforeAll(async () => {
   db = await freshPool()
+  // PostgreSQL 14 has added bodies that are not strings.
+  const { rows } = await db.pool.query('show server_version_num')
+  const body = (text: string) =>
+    Number(rows[0].server_version_num) < 140_000 ? `as $$ ${text} $$` : `begin atomic ${text}; end`
   await db.pool.query(`
     create table account (id text primary key, balance int);
     create table entry (amount int);
@@ -19,7 +23,7 @@ beforeAll(async () => {
       total := (select sum(amount) from entry); update account set balance = total; return new; end $$;
     create trigger book after insert on entry for each row execute function book();
     create function balance_of(text) returns int stable language sql as 'select balance from account where id = $1';
-    create function reset() returns void language sql begin atomic update account set balance = 0; end;
+    create function reset() returns void language sql ${body('update account set balance = 0')};
     create function dynamic() returns void language plpgsql as $$ begin execute 'select 1'; end $$;
     create function endless() returns int language plpgsql as $$ begin return endless(); end $$`)
   await loadSqlParser()
