@@ -19,9 +19,11 @@ export async function observeSagas({ admin, ledger, application }: Production): 
     const { state, activeAtMs } = record.seen
     if (saga !== null) {
       if (saga.why.includes('its time limit')) ledger.situations.add('a saga times out')
+      // An erasure replaces the reason of an end, which the audit still needs.
+      const hasLostReason = saga.state === state && saga.why.includes('an operator has erased')
       record.seen = {
         state: saga.state,
-        why: saga.why,
+        why: hasLostReason ? record.seen.why : saga.why,
         activeAtMs: saga.endedAtMs === null ? atMs : activeAtMs,
       }
       continue
