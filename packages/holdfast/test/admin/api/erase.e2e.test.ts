@@ -206,6 +206,15 @@ describe.each(inThisRun(storeKinds))('erasing on %s', (kind) => {
     expect(await columnsWith(bank, ADA)).toEqual([])
   })
 
+  it('also says so for a job whose first attempt has succeeded', async () => {
+    await using db = await freshHoldfast(kind)
+    const label = db.hf.job('label', () => {}, { key: () => 'ada' })
+    await label.start(db.hf, undefined, { id: 'l1' })
+    await db.hf.worker([label]).drain()
+    const { warnings } = await createAdmin(db.hf).run({ action: 'data.erase', filter: ALL }, ANN)
+    expect(warnings).toContainEqual(expect.stringContaining('holdfast erase --saga-id l1'))
+  })
+
   it('names unfinished work, which then finishes with its data', async () => {
     await using db = await freshHoldfast(kind)
     const { hf } = db

@@ -101,14 +101,16 @@ async function describeUnreached(
   const { table, dialect } = tx.store
   // The journal does not record on which database a transaction step has run, nor what a plain step has called.
   // `callStep` and the transactions of `holdfast serve` reach participants from plain steps.
+  // A job whose first attempt has succeeded has no call in the journal.
   const callers = await tx.query<{ id: string }>(
     sql`select id from ${table('saga')} as s where ${dialect.isOneOf(
       sql`id`,
       'text',
       sagas.map(({ id }) => id),
     )}
-      and exists (select 1 from ${table('saga_call')} as c where c.incarnation = s.incarnation
-        and c.kind in ('step', 'http', 'thrift', 'tcc', 'message', 'transaction', 'two-phase')) order by id`,
+      and ((s.kind = 'job' and s.phase = 'completed')
+        or exists (select 1 from ${table('saga_call')} as c where c.incarnation = s.incarnation
+          and c.kind in ('step', 'http', 'thrift', 'tcc', 'message', 'transaction', 'two-phase'))) order by id`,
   )
   const lines = callers.map(
     ({ id }) => `${id}: if its steps ran in other databases, run "holdfast erase --saga-id ${id}" in each`,
