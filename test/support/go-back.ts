@@ -68,14 +68,12 @@ async function copyDatabase(server: string, from: string, to: string): Promise<v
     await client.query(`drop database if exists ${to} with (force)`)
     await client.query(`alter database ${from} allow_connections false`)
     for (;;) {
-      await client.query('select pg_terminate_backend(pid, 10000) from pg_stat_activity where datname = $1', [
-        from,
-      ])
+      await client.query('select pg_terminate_backend(pid) from pg_stat_activity where datname = $1', [from])
       try {
         await client.query(`create database ${to} template ${from}`)
         break
       } catch (error) {
-        // SQLSTATE 55006 (object in use) means that a client was still connecting. A retry will succeed,
+        // SQLSTATE 55006 (object in use) means that a client was still connecting or ending. A retry will succeed,
         // because the database now refuses new connections.
         if ((error as { code?: string }).code !== '55006') throw error
       }

@@ -83,7 +83,10 @@ it('does not count an attempt whose connection an operator has ended', async () 
   let calls = 0
   const placed = async (tx: OwnTransaction) => {
     const [own] = await tx.query('select pg_backend_pid() as pid')
-    if (++calls === 1) await query(operator, `select pg_terminate_backend(${own?.pid}, 10000)`)
+    if (++calls === 1) {
+      const terminate = `select pg_terminate_backend(pid) from pg_stat_activity where pid = ${own?.pid}`
+      await until(async () => (await query(operator, terminate)).length === 0)
+    }
     await record(tx, 'done')
   }
   await place(shop, 'a')
