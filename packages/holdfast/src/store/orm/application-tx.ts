@@ -35,7 +35,7 @@ export function checkHasRun(result: unknown): void {
 
 /**
  * The queries of Kysely, TypeORM and MikroORM run only by `execute`. The queries of Drizzle, Knex, Prisma and postgres.js
- * run only if they are awaited. Those of postgres.js are real promises.
+ * run only if they are awaited. A query of postgres.js is a native promise, so only its flag `executed` tells.
  */
 function isLazyQuery(value: unknown): boolean {
   if (typeof value !== 'object' || value === null) return false
