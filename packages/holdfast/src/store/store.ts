@@ -56,6 +56,7 @@ export interface Store extends AsyncDisposable {
     state: 'due' | 'failed' | 'passed'
     hasCitus?: boolean
     sessionIdleLimitMs?: number
+    canLimitReplies?: boolean
   }
   /** Carries the application's async context with messages and sagas. */
   readonly context?: ContextCarrier | undefined

@@ -9,10 +9,10 @@ import type { EventEmitter } from 'node:events'
 import { type DriverCallback, fieldsOf, isStream, textOf } from '../../store/engine/driver-statement.ts'
 import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 import { originalOf } from '../../store/orm/members.ts'
-import { setIdleLimit } from '../../store/transaction/idle-limit.ts'
+import { type IdleLimit, setIdleLimit } from '../../store/transaction/idle-limit.ts'
 
 export interface Opening {
-  readonly idleLimitMs: number
+  readonly idleLimit: IdleLimit
   /** The clients whose BEGIN has carried the limit. */
   readonly limited: Set<unknown>
   isOver: boolean
@@ -50,7 +50,7 @@ export function carryOnClient(given: unknown): void {
     const [statement, ...rest] = given
     if (opening?.isOver !== false || !isPlainBegin(statement)) return original(client, given)
     opening.limited.add(client)
-    const text = `${String(textOf(statement)).replace(';', '')}; ${setIdleLimit(opening.idleLimitMs)}`
+    const text = [String(textOf(statement)).replace(';', ''), ...setIdleLimit(opening.idleLimit)].join('; ')
     const both = typeof statement === 'string' ? text : { ...fieldsOf(statement), text }
     const callback = rest.at(-1)
     if (typeof callback !== 'function')
@@ -60,7 +60,7 @@ export function carryOnClient(given: unknown): void {
   }
 }
 
-/** Only the simple protocol accepts two statements in one text. */
+/** Only the simple protocol accepts several statements in one text. */
 function isPlainBegin(statement: unknown): boolean {
   const text = textOf(statement)
   if (typeof text !== 'string' || !BEGIN.test(text) || isStream(statement)) return false

@@ -160,14 +160,16 @@ export class LibrarySession<Tx> implements Session {
   async #identifyAndLimit(server: ServerLink | undefined, options: BeginOptions): Promise<void> {
     const { tx, inContext } = this.#opened
     const client = (await inContext(() => this.#adapter.clientOf?.(tx))) as PgClientLike | undefined
-    const limitMs = this.#lacksIdleLimit(client, options) ? options.idleLimitMs : undefined
+    const limit = this.#lacksIdleLimit(client, options) ? options.idleLimit : undefined
     carryOnClient(client)
-    const settings = limitMs === undefined ? MARK : `${MARK}, ${idleLimitColumn(limitMs)}`
+    const settings = limit === undefined ? MARK : `${MARK}, ${idleLimitColumn(limit)}`
     this.#identified = server?.recognize(client)
     if (server !== undefined && this.#identified === undefined)
       this.#identified = await server.identify(this, client, settings)
     else if (server === undefined && this.#mark === 'setting') await this.#run(`select ${settings}`)
-    else if (limitMs !== undefined) await this.#run(setIdleLimit(limitMs))
+    else if (limit !== undefined && options.isSupervised) await this.#run(`select ${idleLimitColumn(limit)}`)
+    // A SELECT would take the snapshot of a request, and one SET has room only for the first setting.
+    else if (limit !== undefined) await this.#run(setIdleLimit(limit)[0] as string)
   }
 
   /** True if the transaction is Holdfast's own, and its BEGIN has not carried the limit. */
@@ -386,11 +388,11 @@ export class LibrarySession<Tx> implements Session {
 
 function openTransaction<Tx>(
   { adapter, open, leave }: Opener<Tx>,
-  { timeoutMs, isolation, idleLimitMs }: BeginOptions,
+  { timeoutMs, isolation, idleLimit }: BeginOptions,
 ): Promise<Opened<Tx>> {
   const decided = deferred<void>()
   const opened = deferred<Opened<Tx>>()
-  const opening: Opening = { idleLimitMs, limited: new Set(), isOver: false }
+  const opening: Opening = { idleLimit, limited: new Set(), isOver: false }
   let isSettled = false
   const settled = () => {
     isSettled = true

@@ -15,6 +15,7 @@ import { WATCH_MS } from '../../primitives/worker/idle-watch.ts'
 import { addressOf } from '../../store/notifications.ts'
 import { type Sql, type SqlValue, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
+import { limitReply } from '../../store/transaction/idle-limit.ts'
 import { isAboveFloor } from '../outbox/floor.ts'
 import { MOVE_MAX, READ_BYTES_MAX } from './functions.ts'
 import { addPending, reserveOffsets } from './log.ts'
@@ -101,7 +102,8 @@ async function callStep(store: Store, request: StepRequest, limits: Limits): Pro
         ${isSearch}::boolean, ${isCheck}::boolean, ${isFull}::boolean, ${head.offset}::text::bigint, ${head.place}::text,
         ${tail?.topic ?? null}::text, ${tail?.offset ?? null}::bigint, ${tail?.appendedAtMs ?? null}::bigint,
         ${list('groupId')}::text::bigint[], ${list('partition')}::text::integer[], ${positions.map((at) => at.topic)}::text[],
-        ${list('after')}::text::bigint[], ${list('limit')}::text::integer[], ${list('held')}::text::integer[], ${list('isWanted')}::text::boolean[])`,
+        ${list('after')}::text::bigint[], ${list('limit')}::text::integer[], ${list('held')}::text::integer[], ${list('isWanted')}::text::boolean[])
+      where ${limitReply(store)}`,
     limits,
   )
   return rows as unknown as Step

@@ -2,6 +2,7 @@ import type { Log } from '../../core/diagnostics/log.ts'
 import type { Dialect, Isolation, LockStrength, LockWait } from '../sql/dialect.ts'
 import type { Sql, SqlValue } from '../sql/sql.ts'
 import type { PreparedEnd, PreparedListing, Row } from '../store.ts'
+import type { IdleLimit } from '../transaction/idle-limit.ts'
 import type { BorrowedClient, ClientOwner } from './borrowed-client.ts'
 import type { Deadline } from './deadline.ts'
 import type { OpenListenClient } from './listen-client.ts'
@@ -71,7 +72,7 @@ export interface BeginOptions {
   /** True if a worker or a participant runs that callback. */
   readonly isSupervised: boolean
   /** How long PostgreSQL lets the transaction be idle. See `transaction/idle-limit.ts`. */
-  readonly idleLimitMs: number
+  readonly idleLimit: IdleLimit
   /** The time limit that `deadline` enforces. */
   readonly timeoutMs: number
   /** The transaction's deadline. It also ends the wait for a connection or for the write lock. */

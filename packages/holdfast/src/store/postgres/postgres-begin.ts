@@ -16,22 +16,26 @@ import type { PgStatement } from './postgres-statements.ts'
 export class DelayedBegin {
   readonly #pool: PgPoolLike
   readonly #client: PgClientLike
-  readonly #control: { readonly before: string; readonly setting: string; readonly after: undefined }
+  readonly #control: {
+    readonly before: string
+    readonly settings: readonly string[]
+    readonly after: undefined
+  }
   #isSent = false
 
-  constructor(pool: PgPoolLike, client: PgClientLike, { isolation, readOnly, idleLimitMs }: BeginOptions) {
+  constructor(pool: PgPoolLike, client: PgClientLike, { isolation, readOnly, idleLimit }: BeginOptions) {
     const level = isolation === undefined ? '' : ` isolation level ${isolation.replace('-', ' ')}`
     this.#pool = pool
     this.#client = client
     this.#control = {
       before: `begin${level}${readOnly ? ' read only' : ''}`,
-      setting: setIdleLimit(idleLimitMs),
+      settings: setIdleLimit(idleLimit),
       after: undefined,
     }
   }
 
   get #text(): string {
-    return `${this.#control.before}; ${this.#control.setting}`
+    return [this.#control.before, ...this.#control.settings].join('; ')
   }
 
   get isSent(): boolean {

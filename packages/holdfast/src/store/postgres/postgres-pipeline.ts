@@ -74,8 +74,8 @@ function pipelinedQueryClass(Query: PgQueryClass): PipelinedQueryClass {
      * BEGIN would make it mark the statement as prepared.
      */
     #name: string | undefined
-    /** The command to which the next CommandComplete belongs. */
-    #next: 'before' | 'setting' | 'statement' | 'after' = 'statement'
+    /** The number of commands before the statement that have not completed. It is negative after the statement. */
+    #ahead = 0
     readonly #onBegun: (() => void) | undefined
 
     constructor(
@@ -92,20 +92,17 @@ function pipelinedQueryClass(Query: PgQueryClass): PipelinedQueryClass {
       this.#onBegun = onBegun
     }
 
-    get #isBeforeStatement(): boolean {
-      return this.#next === 'before' || this.#next === 'setting'
-    }
-
     override requiresPreparation(): boolean {
       return true
     }
 
     override prepare(connection: PgConnection): void {
-      const { before, setting } = this[PIPELINED_CONTROL]
-      for (const text of [before, setting]) if (text !== undefined) send(connection, text)
+      const { before, settings = [] } = this[PIPELINED_CONTROL]
+      const commands = before === undefined ? [] : [before, ...settings]
+      for (const text of commands) send(connection, text)
       super.prepare(connection)
       if (before === undefined) return
-      this.#next = 'before'
+      this.#ahead = commands.length
       this.#name = this.name
       this.name = undefined
     }
@@ -119,19 +116,16 @@ function pipelinedQueryClass(Query: PgQueryClass): PipelinedQueryClass {
     }
 
     override handleCommandComplete(message: unknown, connection: PgConnection): void {
-      if (this.#next === 'before' && this[PIPELINED_CONTROL].setting !== undefined) this.#next = 'setting'
-      else if (this.#isBeforeStatement) {
+      this.#ahead -= 1
+      if (this.#ahead === -1) super.handleCommandComplete(message, connection)
+      else if (this.#ahead === 0) {
         this.name = this.#name
-        this.#next = 'statement'
         this.#onBegun?.()
-      } else if (this.#next === 'statement') {
-        super.handleCommandComplete(message, connection)
-        this.#next = 'after'
       }
     }
 
     override handleError(error: Error, connection: PgConnection): void {
-      if (this.#isBeforeStatement && this.#name !== undefined)
+      if (this.#ahead > 0 && this.#name !== undefined)
         delete connection.submittedNamedStatements?.[this.#name]
       super.handleError(error, connection)
     }

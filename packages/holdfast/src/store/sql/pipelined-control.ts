@@ -1,8 +1,8 @@
 /** Statements that are sent in the same round trip as a query: BEGIN or settings before the query, COMMIT after it. */
 export interface PipelinedControl {
   readonly before: string | undefined
-  /** A SET LOCAL that follows `before`. */
-  readonly setting?: string | undefined
+  /** The SET LOCAL statements that follow `before`. */
+  readonly settings?: readonly string[] | undefined
   readonly after: string | undefined
 }
 

@@ -4,12 +4,14 @@
  *
  * - A transaction of Holdfast may hold locks that every worker needs. It gets no longer than the shortest lease.
  * - A callback of the application may compute or wait until its time limit. Only work that needs its rows waits for it.
+ * - A session that sends a reply to a vanished process is not idle. `tcp_user_timeout` gives it the same limit.
  * - A stricter setting of the role or the server stays in force. schema-check.ts reads it.
  */
 import { type Sql, sql } from '../sql/sql.ts'
 import type { Store } from '../store.ts'
 
 const SETTING = 'idle_in_transaction_session_timeout'
+const REPLY_SETTING = 'tcp_user_timeout'
 const OWN_MS = 5_000
 /** Lets the client's own timeout come first, because its error is clearer. */
 const MARGIN_MS = 1_000
@@ -18,23 +20,44 @@ const SETTING_MAX_MS = 2 ** 31 - 1
 /** Selects the limit of sessions that Holdfast has not changed, in milliseconds. It is 0 if there is none. */
 export const SESSION_IDLE_LIMIT = `(select reset_val from pg_catalog.pg_settings where name = '${SETTING}')`
 
+/** Selects whether the server has `tcp_user_timeout`. On other systems, PostgreSQL logs each attempt to set it. */
+export const CAN_LIMIT_REPLIES = "version() like '%linux%'"
+
+/** The settings that limit one transaction, in milliseconds. */
+export type IdleLimit = Readonly<Record<string, number>>
+
 /** Pass the time limit of the callback if the transaction runs one. */
-export function idleLimitMs({ schemaCheck }: Store, callbackMs?: number): number {
+export function idleLimitOf(store: Store, callbackMs?: number): IdleLimit {
+  const ms = limitMsOf(store, callbackMs)
+  return store.schemaCheck.canLimitReplies ? { [SETTING]: ms, [REPLY_SETTING]: ms } : { [SETTING]: ms }
+}
+
+function limitMsOf({ schemaCheck }: Store, callbackMs?: number): number {
   const wantedMs = callbackMs === undefined ? OWN_MS : Math.ceil(callbackMs) + MARGIN_MS
   return Math.min(wantedMs, schemaCheck.sessionIdleLimitMs || SETTING_MAX_MS)
 }
 
-/** Returns a statement that takes no snapshot, so the application can still begin with LOCK TABLE or SET TRANSACTION. */
-export function setIdleLimit(ms: number): string {
-  return `set local ${SETTING} = ${ms}`
+/** Returns statements that take no snapshot, so the application can still begin with LOCK TABLE or SET TRANSACTION. */
+export function setIdleLimit(limit: IdleLimit): string[] {
+  return Object.entries(limit).map(([name, ms]) => `set local ${name} = ${ms}`)
 }
 
 /** Returns a column that sets the limit, for a statement that is sent anyway. */
-export function idleLimitColumn(ms: number): string {
-  return `set_config('${SETTING}', '${ms}', true) as idle_limit`
+export function idleLimitColumn(limit: IdleLimit): string {
+  const calls = Object.entries(limit).map(([name, ms]) => `set_config('${name}', '${ms}', true)`)
+  return `${calls.join(' || ')} as idle_limit`
 }
 
 /** Returns a column for a statement that takes a shared lock after the callback. It sets the limit of Holdfast's own transactions. */
 export function shortenIdleLimit(store: Store): Sql {
-  return sql.raw(idleLimitColumn(idleLimitMs(store)))
+  return sql.raw(idleLimitColumn({ [SETTING]: limitMsOf(store) }))
+}
+
+/**
+ * Returns a condition that is always true, for a statement of `store.autocommit` that takes locks and returns payloads. The server
+ * commits only after it has sent all rows, so a reply that nobody reads would keep those locks.
+ */
+export function limitReply(store: Store): Sql {
+  if (!store.schemaCheck.canLimitReplies) return sql`true`
+  return sql.raw(`(select set_config('${REPLY_SETTING}', '${limitMsOf(store)}', true)) is not null`)
 }

@@ -12,7 +12,7 @@ import type { Engine, Session } from '../engine/engine.ts'
 import type { Store, TransactionOptions } from '../store.ts'
 import { awaitReply, isLateReply } from './await-reply.ts'
 import { enclosingScopes, runAsCallbackOf } from './enclosing-scope.ts'
-import { idleLimitMs } from './idle-limit.ts'
+import { idleLimitOf } from './idle-limit.ts'
 import { OwnScope } from './own-scope.ts'
 
 /** The timeout for ROLLBACK. After this time, the connection is discarded. */
@@ -55,7 +55,7 @@ export async function runCallback<T>(
     urgent,
     application,
     isSupervised: mode.isSupervised === true,
-    idleLimitMs: idleLimitMs(store, application ? deadline.ms : undefined),
+    idleLimit: idleLimitOf(store, application ? deadline.ms : undefined),
     timeoutMs: deadline.ms,
     deadline,
   })

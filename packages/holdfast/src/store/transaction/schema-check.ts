@@ -11,7 +11,7 @@ import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { sql } from '../sql/sql.ts'
 import type { Store, Transaction, TransactionOptions } from '../store.ts'
 import { HAS_CITUS, placementProblemSql } from './citus-placement.ts'
-import { SESSION_IDLE_LIMIT } from './idle-limit.ts'
+import { CAN_LIMIT_REPLIES, SESSION_IDLE_LIMIT } from './idle-limit.ts'
 import { execute, query, runSteps, type Steps } from './steps.ts'
 
 /** The version that this code needs. `admin/tables` has its migrations. */
@@ -56,11 +56,12 @@ export function* readSchemaVersion(tx: Transaction, needed = SCHEMA_VERSION): St
     sql.raw(tx.store.dialect.name === 'postgres' ? expression : 'null')
   const [row] = yield* query(
     tx,
-    sql`select version, readable_from, ${onPostgres(HAS_CITUS)} as has_citus, ${onPostgres(SESSION_IDLE_LIMIT)} as idle_limit_ms
-      from ${tx.store.table('schema')}`,
+    sql`select version, readable_from, ${onPostgres(HAS_CITUS)} as has_citus, ${onPostgres(SESSION_IDLE_LIMIT)} as idle_limit_ms,
+      ${onPostgres(CAN_LIMIT_REPLIES)} as can_limit_replies from ${tx.store.table('schema')}`,
   )
   tx.store.schemaCheck.hasCitus = Boolean(row?.has_citus)
   tx.store.schemaCheck.sessionIdleLimitMs = Number(row?.idle_limit_ms ?? 0)
+  tx.store.schemaCheck.canLimitReplies = Boolean(row?.can_limit_replies)
   const found = Number(row?.version ?? 0)
   const state = stateOf(found, needed, Number(row?.readable_from ?? 0))
   const [place] =

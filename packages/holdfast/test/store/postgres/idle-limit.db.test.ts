@@ -41,3 +41,12 @@ it('ends with the transaction, and lets a callback begin with SET TRANSACTION', 
   await hf.transaction((tx) => tx.query('set transaction isolation level serializable'))
   expect((await pool.query(SHOW)).rows).toEqual([{ value: '0' }])
 })
+
+it('also limits the wait for a client that does not read its reply', async () => {
+  const { hf, store, pool } = await open()
+  await hf.migrate()
+  const show = "select current_setting('tcp_user_timeout') as value"
+  expect(await store.transaction((tx) => tx.query(show))).toEqual([{ value: '5000' }])
+  expect((await hf.transaction((tx) => tx.query(show))).rows).toEqual([{ value: '31000' }])
+  expect((await pool.query(show)).rows).toEqual([{ value: '0' }])
+})

@@ -488,7 +488,7 @@ describe('BEGIN with the first statement', () => {
         urgent: false,
         application: false,
         isSupervised: false,
-        idleLimitMs: 5_000,
+        idleLimit: {},
         timeoutMs: 30_000,
         deadline,
       },

@@ -5,10 +5,12 @@
  * It takes only sagas that the scheduler would pick too, but may take fewer. It knows no rates and no suspects, and does not
  * look behind the heads that a key blocks. The loader then calls `claimScheduled`.
  */
+
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { byIndex, constantLimit, evaluatedOnce, unindexed } from '../../../store/sql/planner.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
+import { limitReply } from '../../../store/transaction/idle-limit.ts'
 import type { AnySaga } from '../definition.ts'
 import { columns, rowsOf } from '../journal/columns.ts'
 import { type Holder, selectHeldSagas } from '../journal/holders.ts'
@@ -89,7 +91,7 @@ function expressionsOf(store: Store, { holder, quotas, isContested }: QuotaClaim
   return sql`usage as materialized (select g.kind, g.due_at_ms, g.quota, g.concurrency, g.concurrency_per_key,
       case when not (${afterWrites}) then null when g.lock_id is null then cast('{}' as text[])
         else ${store.table('saga_lock_limits')}(g.kind, g.lock_id, ${seenHeld}) end as keys
-      from ${rowsOf(store.dialect, 'g', QUOTA, given)}),${top}
+      from ${rowsOf(store.dialect, 'g', QUOTA, given)} where ${limitReply(store)}),${top}
     picked as materialized (select s.id, s.begun as had_begun, s.urgency, s.turn, u.kind as of_kind, s.key,
         u.concurrency_per_key - cardinality(array_positions(u.keys, s.key)) as room_of_key
       from usage as u cross join lateral (select id, begun, urgency, coalesce(saga_key, '') as key, row_number() over () as turn from (${heads}) as heads) as s
