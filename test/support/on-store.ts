@@ -32,7 +32,13 @@ export function hfOn(store: Store | undefined, log?: Logger): Holdfast<Transacti
   const hf = store && instanceOf(store)
   if (hf !== undefined && log === undefined) return hf as never
   return {
-    [INTERNALS]: { store, log: toLog(log ?? consoleLog), closers: new Set(), requireBackground() {} },
+    [INTERNALS]: {
+      store,
+      log: toLog(log ?? consoleLog),
+      workers: new Set(),
+      closers: new Set(),
+      requireBackground() {},
+    },
   } as never
 }
 

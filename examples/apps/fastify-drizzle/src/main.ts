@@ -11,5 +11,5 @@ const signal = await new Promise((resolve) => process.once('SIGTERM', resolve).o
 app.log.info(`stopping after ${signal}`)
 // Close idle keep-alive connections. Otherwise they would delay the shutdown of the server.
 setInterval(() => app.server.closeIdleConnections(), 100).unref()
-await Promise.all([app.close(), worker.stop({ drainTimeoutMs: 5_000 })])
+await Promise.all([app.close(), worker.stop()])
 await disconnect()

@@ -7,7 +7,7 @@ import type { Internals, Transport } from './internals.ts'
 
 const opened = new WeakMap<Internals, Map<Transport, Promise<Broker>>>()
 
-/** Makes `hf.close` close the brokers. Call it before a worker registers itself, so that workers stop first. */
+/** Makes `hf.close` close the brokers. Call it before a worker starts. */
 export function closeBrokersLast(owner: Internals): void {
   if (opened.has(owner)) return
   const brokers = new Map<Transport, Promise<Broker>>()

@@ -28,7 +28,7 @@ import { transactionEntries } from '../store/transaction/transaction-options.ts'
 import type { SagaContext, SignalSchemas, StartOptions } from '../workflows/saga/definition.ts'
 import type { JobContext } from '../workflows/saga/job-context.ts'
 import { type CronOptions, type CronWork, defineCron } from './cron.ts'
-import { type AnyHoldfast, INTERNALS, type Internals, type WorkDefinition } from './internals.ts'
+import { type AnyHoldfast, closeAll, INTERNALS, type Internals, type WorkDefinition } from './internals.ts'
 import { defineJob, type JobDefinition, type JobOptions } from './job.ts'
 import { OnceOptions, type OnceRequest, type OnceSettings, once } from './once.ts'
 import { defineSaga, type SagaDefinition, type SagaOptions } from './saga.ts'
@@ -207,7 +207,8 @@ export interface Holdfast<Tx> extends AnyHoldfast {
   migrate(): Promise<void>
   /**
    * Stops this object's workers and servers, and closes the broker and the connections that Holdfast opened.
-   * Your library and its pool stay open. Work in flight gets the `drainTimeoutMs` of `worker.stop`.
+   * Your library and its pool stay open. All workers stop claiming at once, and work in flight gets 25 s to finish.
+   * For another limit, call `worker.stop` first.
    *
    * @example
    * ```ts
@@ -295,6 +296,7 @@ export function assembleHoldfast<Tx>(
       ]),
     ),
     onceRetentionMs: options.once.retentionMs,
+    workers: new Set(),
     closers: new Set(),
     requireBackground() {},
   }
@@ -326,8 +328,7 @@ export function assembleHoldfast<Tx>(
       await requireSchema(store)
     },
     async close() {
-      for (const close of [...internals.closers].reverse()) await close()
-      await store.close()
+      await closeAll(internals)
       await onClose?.()
     },
   }

@@ -7,6 +7,7 @@ import type { Broker } from '../messaging/broker/broker.ts'
 import type { ConsumerDefinition } from '../messaging/inbox/consumer-options.ts'
 import type { Outbox } from '../messaging/outbox/outbox.ts'
 import type { Background } from '../primitives/worker/background.ts'
+import type { StopLimits } from '../primitives/worker/drain.ts'
 import type { NamedStores, Store } from '../store/store.ts'
 import type { AnySaga } from '../workflows/saga/definition.ts'
 import type { DeclaredSchedule } from '../workflows/saga/runner/declared-schedules.ts'
@@ -31,7 +32,9 @@ export interface Internals extends Transport {
   readonly brokers: ReadonlyMap<string, Transport>
   /** How long `once` remembers a key. */
   readonly onceRetentionMs: number
-  /** The running workers and other resources that `close` ends, newest first. */
+  /** The functions that stop its running workers and servers. See `stopWorkers`. */
+  readonly workers: Set<(limits?: StopLimits) => Promise<void>>
+  /** The resources that `close` ends after the workers, newest first. */
   readonly closers: Set<() => Promise<void>>
   /**
    * Call this before you start a worker or acquire a lock.
@@ -81,6 +84,18 @@ export function internalsOf(subject: string, hf: AnyHoldfast): Internals {
   const internals = (hf as Partial<AnyHoldfast> | undefined)?.[INTERNALS]
   checkArguments(subject, internals !== undefined || `expected the result of holdfast(db), got ${show(hf)}`)
   return internals as Internals
+}
+
+/** Stops all workers together. In turn, their waits would add up, and the later ones would go on claiming work. */
+export async function stopWorkers({ workers }: Internals, limits?: StopLimits): Promise<void> {
+  await Promise.all([...workers].map((stop) => stop(limits)))
+}
+
+/** Stops the workers, and then closes the store and everything else that they have used. */
+export async function closeAll(internals: Internals): Promise<void> {
+  await stopWorkers(internals)
+  for (const close of [...internals.closers].reverse()) await close()
+  await internals.store.close()
 }
 
 /** Any result of `createShards`. */

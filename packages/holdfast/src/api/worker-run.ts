@@ -7,10 +7,12 @@ import { aborted, anySignal, orAbort, throwIfAborted } from '../core/time/abort.
 import { deferred } from '../core/time/deferred.ts'
 import { resolveGroups } from '../messaging/inbox/consumer-life-cycle.ts'
 import { CONSUMER_TTL_MS } from '../messaging/inbox/consumer-options.ts'
+import { RELAY_DRAIN_MS } from '../messaging/outbox/relay/relay-loop.ts'
 import { RELAY_TTL_MS } from '../messaging/outbox/relay/relay-options.ts'
 import { createQueue, type WorkerQueue } from '../messaging/queue/store-queue.ts'
 import { recordDrain } from '../primitives/lease/drained.ts'
 import { type Background, background } from '../primitives/worker/background.ts'
+import { DRAIN_TIMEOUT_MS, type StopLimits } from '../primitives/worker/drain.ts'
 import { every } from '../primitives/worker/every.ts'
 import { type GroupHealth, healthOfParts } from '../primitives/worker/group.ts'
 import { runTogether } from '../primitives/worker/run-together.ts'
@@ -139,14 +141,17 @@ export class WorkerRun {
     await Promise.all([...this.#parts.values()].map(started))
   }
 
-  stop(limits?: { readonly drainTimeoutMs?: number }): Promise<void> {
+  stop(limits?: StopLimits): Promise<void> {
+    const { clock } = this.#owner.store
+    const beganAtMs = clock.monotonic()
     // A second call with a shorter limit reaches the parts too.
     const stopping = (async () => {
       const named = (isRelay: boolean) =>
         [...this.#parts].flatMap(([name, part]) => (/^relay(:|$)/.test(name) === isRelay ? [part] : []))
       await Promise.all([this.#main, ...named(false)].map((part) => part.stop(limits)))
       // The relays stop last, because the other parts publish.
-      await Promise.all(named(true).map((relay) => relay.stop(limits)))
+      const drainTimeoutMs = timeForRelays(limits, clock.monotonic() - beganAtMs)
+      await Promise.all(named(true).map((relay) => relay.stop({ drainTimeoutMs })))
       await this.#queue.close()
       if (!this.isDrain && this.#history.hasUnwritten) await this.#flushHistory()
     })()
@@ -262,4 +267,9 @@ export class WorkerRun {
     return async (signal) =>
       (await own.run(signal)) || (await this.#tolerate(barriers.run(signal), signal)) ? 'more' : undefined
   }
+}
+
+/** The relays get the rest of a stop's time, but at least a second. Their messages are stored, so a long wait would gain nothing. */
+function timeForRelays({ drainTimeoutMs = DRAIN_TIMEOUT_MS }: StopLimits = {}, spentMs: number): number {
+  return Math.min(RELAY_DRAIN_MS, drainTimeoutMs, Math.max(1_000, Math.ceil(drainTimeoutMs - spentMs)))
 }

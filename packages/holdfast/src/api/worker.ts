@@ -1,7 +1,7 @@
 import { asBackgroundWork } from '../core/diagnostics/channels.ts'
 import { type Check, checkArguments, isList, show } from '../core/validation/arguments.ts'
 import { resolveOptions } from '../core/validation/option-schemas.ts'
-import { resolveDrainTimeoutMs } from '../primitives/worker/drain.ts'
+import { resolveDrainTimeoutMs, type StopLimits } from '../primitives/worker/drain.ts'
 import type { GroupHealth } from '../primitives/worker/group.ts'
 import { closeBrokersLast } from './brokers.ts'
 import { type DefinedWork, INTERNALS, type Internals, WORK, type WorkDefinition } from './internals.ts'
@@ -28,18 +28,17 @@ export interface Worker {
    */
   start(): Promise<void>
   /**
-   * Stops accepting work, waits for the work in flight, and hands the rest to other workers. Each part waits
-   * at most `drainTimeoutMs` (default: 10,000 for consumers, 5,000 for sagas and the relay).
+   * Stops accepting work, waits up to `drainTimeoutMs` for the work in flight, and hands the rest to other workers.
    *
-   * A step that takes longer is aborted, and runs again elsewhere without losing an attempt. During the wait,
-   * other workers run all other sagas. Events wait if they share a partition with work in flight.
+   * A job or a step that takes longer is aborted, and runs again elsewhere without losing an attempt. During the wait,
+   * other workers run all other work. Events wait if they share a partition with work in flight.
    * @example
    * ```ts
-   * await worker.stop({ drainTimeoutMs: 20_000 })
+   * await worker.stop({ drainTimeoutMs: 60_000 })
    * ```
    */
   stop(options?: {
-    /** How long to wait for work in flight. Default: 10,000 for consumers, 5,000 for sagas and the relay. */
+    /** How long to wait for work in flight. Default 25,000. */
     readonly drainTimeoutMs?: number
   }): Promise<void>
   /**
@@ -84,17 +83,17 @@ export function createWorker(
   async function begin(isDrain: boolean): Promise<WorkerRun> {
     owner.requireBackground(isDrain ? 'worker.drain' : 'worker.start')
     closeBrokersLast(owner)
-    owner.closers.add(stop)
+    owner.workers.add(stop)
     const previous = run?.stopped
     run = asBackgroundWork(() => new WorkerRun(owner, all, options, isDrain, previous))
     return run
   }
 
-  async function stop(limits?: { readonly drainTimeoutMs?: number }): Promise<void> {
+  async function stop(limits?: StopLimits): Promise<void> {
     resolveDrainTimeoutMs('worker.stop', limits, 0)
     const stopping = run
     await stopping?.stop(limits)
-    if (run === stopping) owner.closers.delete(stop)
+    if (run === stopping) owner.workers.delete(stop)
   }
 
   return {

@@ -1,7 +1,7 @@
 /** Loads holdfast.config.ts, whose default export is the application's worker. */
 
 import { existsSync } from 'node:fs'
-import { INTERNALS, type Internals } from '../api/internals.ts'
+import { closeAll, INTERNALS, type Internals } from '../api/internals.ts'
 import type { ShardsWorker } from '../api/shards/shards-worker.ts'
 import type { StoreSet } from '../api/shards/store-set.ts'
 import type { Worker } from '../api/worker.ts'
@@ -77,7 +77,6 @@ export async function withConfig<T>(file: string, use: (config: Config) => Promi
   try {
     return await use({ file, worker, internals, shards })
   } finally {
-    for (const close of [...(internals?.closers ?? [])].reverse()) await close()
-    await (shards ?? internals.store).close()
+    await (shards?.close() ?? closeAll(internals))
   }
 }

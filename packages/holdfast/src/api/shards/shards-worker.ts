@@ -12,7 +12,7 @@ import { systemClock } from '../../core/time/clock.ts'
 import { resolveOptions } from '../../core/validation/option-schemas.ts'
 import { type INTERNALS, SHARDS } from '../../core/validation/private-keys.ts'
 import { type Background, background } from '../../primitives/worker/background.ts'
-import { resolveDrainTimeoutMs } from '../../primitives/worker/drain.ts'
+import { resolveDrainTimeoutMs, type StopLimits } from '../../primitives/worker/drain.ts'
 import { every } from '../../primitives/worker/every.ts'
 import { type GroupHealth, healthOfParts } from '../../primitives/worker/group.ts'
 import type { Health } from '../../primitives/worker/health.ts'
@@ -36,8 +36,6 @@ export interface ShardsWorker extends Omit<Worker, typeof INTERNALS> {
 const STRAGGLER_MS = 3_000
 const RESTART_DELAY_MS = 10_000
 const SUPERVISION = { name: 'supervise the stores', intervalMs: 1_000, isDelayed: true }
-
-type StopLimits = { readonly drainTimeoutMs?: number }
 
 interface Launch {
   /** Checks the store, and then starts its worker. */

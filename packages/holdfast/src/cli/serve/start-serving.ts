@@ -1,6 +1,7 @@
 /** Builds everything that `holdfast serve` runs from its configuration. */
+
 import { createIdGenerator } from '../../api/ids.ts'
-import { type AnyHoldfast, INTERNALS, WORK, type WorkDefinition } from '../../api/internals.ts'
+import { type AnyHoldfast, INTERNALS, stopWorkers, WORK, type WorkDefinition } from '../../api/internals.ts'
 import { holdfast } from '../../api/open-url.ts'
 import type { Worker } from '../../api/worker.ts'
 import { feistel } from '../../id/feistel.ts'
@@ -92,7 +93,7 @@ export async function startServing(
     lockEngine: locks?.engine,
     ids,
   })
-  closers.push(() => server.stop())
+  closers.push(() => Promise.all(databases.map((one) => stopWorkers(one.hf[INTERNALS]))))
   const monitor = config.monitor && (await startMonitor(config.monitor, server, databases))
   if (monitor !== undefined) closers.push(monitor.close)
   return { server, monitor, workers: databases.map(({ worker }) => worker) }

@@ -5,7 +5,7 @@
  * - `onModuleInit` collects the definitions. Invalid options make the startup fail here.
  * - `onApplicationBootstrap` starts the worker without waiting for it. Requests can publish even while the
  *   broker is down.
- * - `onModuleDestroy` stops the worker. It is the first shutdown phase, when many providers disconnect.
+ * - `onModuleDestroy` stops all workers of `hf`. It is the first shutdown phase, when many providers disconnect.
  * - `onApplicationShutdown` closes `hf`. Until then, requests in flight need it to publish.
  *
  * Within a phase, NestJS orders modules by their distance from the root module. A global module would start
@@ -17,7 +17,14 @@ import type { DynamicModule, FactoryProvider, ModuleMetadata } from '@nestjs/com
 import { ModulesContainer } from '@nestjs/core'
 import * as v from 'valibot'
 import type { Holdfast } from '../../api/holdfast.ts'
-import { type AnyHoldfast, INTERNALS, internalsOf, WORK, type WorkDefinition } from '../../api/internals.ts'
+import {
+  type AnyHoldfast,
+  INTERNALS,
+  internalsOf,
+  stopWorkers,
+  WORK,
+  type WorkDefinition,
+} from '../../api/internals.ts'
 import type { Worker } from '../../api/worker.ts'
 import type { WorkerOptions } from '../../api/worker-options.ts'
 import { WorkerSchema } from '../../api/worker-options.ts'
@@ -30,13 +37,14 @@ import {
   resolveOptions,
   valueThat,
 } from '../../core/validation/option-schemas.ts'
+import { DRAIN_TIMEOUT_MS } from '../../primitives/worker/drain.ts'
 import { HoldfastHealthIndicator } from './health-indicator.ts'
 import { HOLDFAST, HOLDFAST_WORKER } from './tokens.ts'
 
 interface WorkerSettings {
   /** If false, this process only publishes and starts sagas, until you start the worker. Default true. */
   readonly autostart?: boolean | undefined
-  /** How long the shutdown waits for running callbacks. Default 5,000. */
+  /** How long the shutdown waits for running callbacks. Default 25,000. */
   readonly drainTimeoutMs?: number | undefined
   /** The options of `hf.worker`. Default: none. */
   readonly worker?: WorkerOptions | undefined
@@ -58,7 +66,7 @@ export interface HoldfastModuleAsyncOptions extends WorkerSettings {
 
 const Settings = v.object({
   autostart: v.optional(flag, true),
-  drainTimeoutMs: v.optional(durationMs({ min: 0 }), 5_000),
+  drainTimeoutMs: v.optional(durationMs({ min: 0 }), DRAIN_TIMEOUT_MS),
   worker: v.optional(WorkerSchema),
 } satisfies EntriesOf<WorkerSettings>)
 const Options = v.object({
@@ -163,7 +171,7 @@ function createLifecycle(
       if (!autostart) return
       worker.start().catch((error: unknown) => internals.log.error('the worker did not start', { error }))
     },
-    onModuleDestroy: () => worker.stop({ drainTimeoutMs }),
+    onModuleDestroy: () => stopWorkers(internals, { drainTimeoutMs }),
     onApplicationShutdown: () => hf.close(),
   }
 }

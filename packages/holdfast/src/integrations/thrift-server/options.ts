@@ -16,6 +16,7 @@ import {
 } from '../../core/validation/option-schemas.ts'
 import type { IdGenerator } from '../../id/permuted-ids.ts'
 import { acceptedTokens, pem } from '../../primitives/thrift/secret-options.ts'
+import { DRAIN_TIMEOUT_MS } from '../../primitives/worker/drain.ts'
 
 const Options = v.object({
   /** The port to listen on. Pass 0 to get a free port. */
@@ -64,8 +65,8 @@ const Options = v.object({
   transferTimeoutMs: v.optional(durationMs(), 10_000),
   /** The time limit for one call, in addition to its `waitTimeoutMs`. Default 30,000. */
   callTimeoutMs: v.optional(durationMs({ max: 3_600_000 }), 30_000),
-  /** How long `stop` waits for calls in flight. Default 10,000. */
-  drainTimeoutMs: v.optional(durationMs({ min: 0 }), 10_000),
+  /** How long `stop` waits for calls in flight. Default 25,000. */
+  drainTimeoutMs: v.optional(durationMs({ min: 0 }), DRAIN_TIMEOUT_MS),
   /** Receives warnings and errors. Default: the logger of `hf`. */
   log: ownLog,
 })

@@ -101,6 +101,6 @@ export async function serveThrift(hf: AnyHoldfast, options: ServeThriftOptions):
       }
     },
   )
-  internals.closers.add(() => part.stop())
+  internals.workers.add((limits) => part.stop(limits))
   return Object.assign(part, { host, port: listener.port })
 }

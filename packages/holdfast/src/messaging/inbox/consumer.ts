@@ -4,6 +4,7 @@ import { maxCallbackConnections } from '../../primitives/callback/pool-turns.ts'
 import { uniqueOwner } from '../../primitives/lease/owner.ts'
 import { runPartitions } from '../../primitives/lease/run-partitions.ts'
 import { type Background, BackgroundPart, type Life } from '../../primitives/worker/background.ts'
+import { DRAIN_TIMEOUT_MS } from '../../primitives/worker/drain.ts'
 import { runTogether } from '../../primitives/worker/run-together.ts'
 import { PrioritySemaphore } from '../../store/priority-semaphore.ts'
 import type { Store } from '../../store/store.ts'
@@ -39,7 +40,8 @@ export interface Consumer extends Background {
   stats(): ConsumerStats
 }
 
-const DRAIN_MS = 10_000
+/** How long the handlers of a partition may finish when it moves to another running process. */
+const HANDOVER_MS = 10_000
 
 /**
  * Returns a consumer, which handles the messages of `topic` for `group` after it was started. Each message is
@@ -67,7 +69,7 @@ export function createConsumer(
       fields: { group },
       clock: store.clock,
       log,
-      drainTimeoutMs: DRAIN_MS,
+      drainTimeoutMs: DRAIN_TIMEOUT_MS,
     },
     async (life) => {
       runner = new HandlerRunner(life, store, options, totals)
@@ -157,7 +159,7 @@ class ConsumerRun {
       names: this.partitionNames,
       owner,
       ttlMs,
-      drainTimeoutMs: DRAIN_MS,
+      drainTimeoutMs: HANDOVER_MS,
       open: (lease) => {
         const partition = new ConsumerPartition(context, topic, lease)
         this.#partitions.add(partition)
