@@ -7,9 +7,10 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { EventEmitter } from 'node:events'
 import { type DriverCallback, fieldsOf, isStream, textOf } from '../../store/engine/driver-statement.ts'
+import type { IdleLimit } from '../../store/engine/engine.ts'
 import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 import { originalOf } from '../../store/orm/members.ts'
-import { type IdleLimit, setIdleLimit } from '../../store/transaction/idle-limit.ts'
+import { setIdleLimit } from '../../store/transaction/idle-limit.ts'
 
 export interface Opening {
   readonly idleLimit: IdleLimit

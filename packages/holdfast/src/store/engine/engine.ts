@@ -2,7 +2,6 @@ import type { Log } from '../../core/diagnostics/log.ts'
 import type { Dialect, Isolation, LockStrength, LockWait } from '../sql/dialect.ts'
 import type { Sql, SqlValue } from '../sql/sql.ts'
 import type { PreparedEnd, PreparedListing, Row } from '../store.ts'
-import type { IdleLimit } from '../transaction/idle-limit.ts'
 import type { BorrowedClient, ClientOwner } from './borrowed-client.ts'
 import type { Deadline } from './deadline.ts'
 import type { OpenListenClient } from './listen-client.ts'
@@ -59,6 +58,9 @@ export interface Library {
   /** Sets `scope.handle`, and runs the callback of a transaction with the option `application`. */
   enter<T>(scope: ClientOwner, session: Session, work: () => Promise<T>): Promise<T>
 }
+
+/** The settings of PostgreSQL that limit one transaction, in milliseconds. */
+export type IdleLimit = Readonly<Record<string, number>>
 
 export interface BeginOptions {
   readonly isolation: Isolation | undefined

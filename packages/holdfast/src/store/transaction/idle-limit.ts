@@ -7,6 +7,7 @@
  * - A session that sends a reply to a vanished process is not idle. `tcp_user_timeout` gives it the same limit.
  * - A stricter setting of the role or the server stays in force. schema-check.ts reads it.
  */
+import type { IdleLimit } from '../engine/engine.ts'
 import { type Sql, sql } from '../sql/sql.ts'
 import type { Store } from '../store.ts'
 
@@ -22,9 +23,6 @@ export const SESSION_IDLE_LIMIT = `(select reset_val from pg_catalog.pg_settings
 
 /** Selects whether the server has `tcp_user_timeout`. On other systems, PostgreSQL logs each attempt to set it. */
 export const CAN_LIMIT_REPLIES = "version() like '%linux%'"
-
-/** The settings that limit one transaction, in milliseconds. */
-export type IdleLimit = Readonly<Record<string, number>>
 
 /** Pass the time limit of the callback if the transaction runs one. */
 export function idleLimitOf(store: Store, callbackMs?: number): IdleLimit {
