@@ -1,6 +1,7 @@
 /** Converts the events of a topic to messages and back. See docs/design/shared-brokers.md. */
 
 import { randomUUID } from 'node:crypto'
+import { errorText } from '../core/errors/error-text.ts'
 import { HoldfastError, isHoldfastError } from '../core/errors/errors.ts'
 import { checkArguments, isName, isObject, show } from '../core/validation/arguments.ts'
 import { checkSchema, type StandardSchemaV1 } from '../core/validation/standard-schema.ts'
@@ -132,7 +133,7 @@ export class TopicFormat {
       return { type: event.type, data: await this.#check(event), id: event.id || message.id }
     } catch (error) {
       if (!isHoldfastError(error, 'PAYLOAD_INVALID')) throw error
-      throw new HoldfastError('MESSAGE_INVALID', { reason: error.message }, { cause: error })
+      throw new HoldfastError('MESSAGE_INVALID', { reason: errorText(error) }, { cause: error })
     }
   }
 

@@ -1,3 +1,4 @@
+import { errorText } from '../core/errors/error-text.ts'
 import { isHoldfastError } from '../core/errors/errors.ts'
 import { CliError, usageError } from './cli-error.ts'
 import { EXIT } from './command.ts'
@@ -26,7 +27,7 @@ const INVALID_ADDRESS = usageError(
 export function describeCommandError(error: unknown): DescribedError {
   if (error instanceof CliError) {
     const { exitCode, code } = error
-    return { exitCode, code, outcome: 'not-applied', message: oneSentence(error.message) }
+    return { exitCode, code, outcome: 'not-applied', message: oneSentence(errorText(error)) }
   }
   if (isHoldfastError(error)) {
     const { code, outcome, cause } = error
@@ -39,10 +40,10 @@ export function describeCommandError(error: unknown): DescribedError {
       exitCode,
       code,
       outcome,
-      message: oneSentence(`${error.message}${driverMessage(error)}${remedy(error)}`),
+      message: oneSentence(`${errorText(error)}${driverMessage(error)}${remedy(error)}`),
     }
   }
-  const message = oneSentence(error instanceof Error ? error.message : String(error))
+  const message = oneSentence(errorText(error))
   return {
     exitCode: EXIT.problem,
     code: 'UNEXPECTED',
@@ -54,11 +55,9 @@ export function describeCommandError(error: unknown): DescribedError {
 /** Returns the driver's message in parentheses, to show the actual cause, such as a wrong password. */
 function driverMessage({ code: ours, message: said, cause }: Error & { readonly code: string }): string {
   if (![...UNAVAILABLE, 'STATEMENT_FAILED'].includes(ours) || !(cause instanceof Error)) return ''
-  const { code, message, errors } = cause as Error & { code?: string; errors?: unknown[] }
+  const { code, errors } = cause as Error & { code?: string; errors?: unknown[] }
   // Node reports one error for each IP address of the host. They are alike, so the first is enough.
-  const first = errors?.[0]
-  const text = message === '' && first instanceof Error ? first.message : message
-  const detail = text || code
+  const detail = errorText(cause.message === '' ? (errors?.[0] ?? '') : cause) || code
   return detail === undefined || said.includes(detail) ? '' : ` (${detail})`
 }
 

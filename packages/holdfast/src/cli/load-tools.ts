@@ -1,4 +1,4 @@
-import { messageOf } from '../core/errors/thrown.ts'
+import { errorText } from '../core/errors/error-text.ts'
 import { CliError } from './cli-error.ts'
 import { type Command, EXIT } from './command.ts'
 
@@ -18,7 +18,7 @@ export const importToolCommands: ImportTools = () => import(TOOLS)
 /** @throws CliError with the install line if the package of the tools is not installed */
 export async function loadTool(name: string, importTools: ImportTools): Promise<Command> {
   const { toolCommands } = await importTools().catch((cause: unknown) => {
-    if (!isPackageMissing(cause)) throw unloadable(messageOf(cause), cause)
+    if (!isPackageMissing(cause)) throw unloadable(errorText(cause), cause)
     throw new CliError(
       'DEVTOOLS_MISSING',
       EXIT.unreachable,

@@ -1,3 +1,4 @@
+import { errorText } from '../core/errors/error-text.ts'
 import { printable } from '../core/text/printable.ts'
 import { withoutLogins } from '../core/text/secrets.ts'
 import { CliError } from './cli-error.ts'
@@ -32,7 +33,7 @@ export function toJson(data: unknown): string {
 }
 
 function stacksOf(error: unknown): string {
-  if (!(error instanceof Error)) return String(error)
+  if (!(error instanceof Error)) return errorText(error)
   const cause = error.cause === undefined ? '' : `\ncaused by: ${stacksOf(error.cause)}`
-  return `${error.stack ?? error.message}${cause}`
+  return `${errorText(error, 'stack')}${cause}`
 }

@@ -2,11 +2,14 @@
  * The stored form of an error, for messages, sagas and replicas. It keeps the whole chain of causes, because
  * the outermost message ("fetch failed", "Failed query") rarely names the problem.
  */
+
 import { createHash } from 'node:crypto'
 import { STATUS_CODES } from 'node:http'
 import type { ErrorCause, ErrorRecord, Outcome } from './errors/error-table.ts'
+import { errorText } from './errors/error-text.ts'
 import { isHoldfastError } from './errors/errors.ts'
-import { isError, safeMessageOf, toInspectable } from './errors/thrown.ts'
+import { harmlessFields } from './errors/not-data.ts'
+import { isError, toInspectable } from './errors/thrown.ts'
 import { askedDelayMs } from './time/backoff.ts'
 import { encodeJson } from './validation/json.ts'
 
@@ -139,15 +142,15 @@ function toCause(thrown: Thrown, depth: number): ErrorCause {
   const message = thrown?.originalMessage ?? (depth > 0 || isError(thrown) ? thrown?.message : undefined)
   if (typeof message !== 'string' && depth > 0 && typeof thrown?.kind === 'string') {
     // Prisma describes a failed connection only by its kind, host and port.
-    const { kind, ...fields } = thrown
-    const facts = Object.entries(fields).map(([name, value]) => `${name} ${textOf(value)}`)
-    return { name: storable(kind), message: storable(facts.join(', ')) }
+    const { kind, ...fields } = harmlessFields(thrown)
+    const facts = Object.entries(fields).map(([name, value]) => `${name} ${errorText(value)}`)
+    return { name: storable(String(kind)), message: storable(facts.join(', ')) }
   }
   if (typeof message !== 'string') {
     const prefix = depth === 0 ? 'the thrown value is not an Error: ' : ''
-    return { name: 'NoError', message: storable(prefix + textOf(thrown)) }
+    return { name: 'NoError', message: storable(prefix + errorText(thrown)) }
   }
-  const text = storable(issuesOf(thrown) ?? safeMessageOf(message))
+  const text = storable(issuesOf(thrown) ?? errorText(message === thrown.message ? thrown : message))
   const code = codeOf(thrown, text)
   const frames = code === 'STEP_REFUSED' ? [] : framesOf(thrown)
   return {
@@ -161,7 +164,9 @@ function toCause(thrown: Thrown, depth: number): ErrorCause {
 /** The message of a ZodError is a JSON document. */
 function issuesOf({ name, issues }: Thrown): string | undefined {
   if (!/^\$?ZodError$/.test(name) || !Array.isArray(issues)) return undefined
-  return issues.map(({ path, message }) => `${['$', ...path].map(String).join('.')}: ${message}`).join('; ')
+  return errorText(
+    issues.map(({ path, message }) => `${['$', ...path].map(String).join('.')}: ${message}`).join('; '),
+  )
 }
 
 /** A number that directly follows a colon is a port, as in `api.example.com:443`. */
@@ -221,12 +226,4 @@ function subjectOf({ name, code, message, frames = [] }: ErrorCause, thrown: Thr
 /** PostgreSQL cannot store NUL or an unpaired surrogate in text. */
 function storable(text: string): string {
   return text.slice(0, MESSAGE_MAX).replaceAll('\0', '␀').toWellFormed()
-}
-
-function textOf(thrown: unknown): string {
-  try {
-    return safeMessageOf(typeof thrown === 'string' ? thrown : (JSON.stringify(thrown) ?? String(thrown)))
-  } catch {
-    return 'a value that cannot be shown'
-  }
 }

@@ -2,6 +2,7 @@ import { existsSync } from 'node:fs'
 import { lstat } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import { failpoint } from '../core/diagnostics/failpoint.ts'
+import { errorText } from '../core/errors/error-text.ts'
 import { isHoldfastError } from '../core/errors/errors.ts'
 import { checkArguments } from '../core/validation/arguments.ts'
 import { isOwned, ownFile } from './file-owner.ts'
@@ -39,7 +40,7 @@ async function locate(given: string): Promise<string> {
 async function openFile(path: string): Promise<OpenSource> {
   const owner = await ownFile(path).catch((error: unknown) => {
     if (isHoldfastError(error)) throw error
-    throw invalidState(path, `its folder cannot be used: ${(error as Error).message}`, { cause: error })
+    throw invalidState(path, `its folder cannot be used: ${errorText(error)}`, { cause: error })
   })
   let next: bigint
   try {

@@ -21,6 +21,7 @@ import {
   writeSync,
 } from 'node:fs'
 import { dirname } from 'node:path'
+import { errorText } from '../core/errors/error-text.ts'
 import { HoldfastError } from '../core/errors/errors.ts'
 import { SEQUENCE_MAX } from './layout.ts'
 
@@ -93,7 +94,7 @@ function readOrEmpty(path: string): string {
     }
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return ''
-    throw invalidState(path, `cannot be read: ${(error as Error).message}`, { cause: error })
+    throw invalidState(path, `cannot be read: ${errorText(error)}`, { cause: error })
   }
 }
 
@@ -123,7 +124,7 @@ export function writeCounterFile(path: string, next: bigint): void {
     syncFolder(path)
     writeCounterRecord(path, next)
   } catch (error) {
-    throw invalidState(path, `cannot be written: ${(error as Error).message}`, { cause: error })
+    throw invalidState(path, `cannot be written: ${errorText(error)}`, { cause: error })
   }
 }
 

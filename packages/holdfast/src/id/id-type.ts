@@ -1,4 +1,5 @@
 import * as v from 'valibot'
+import { errorText } from '../core/errors/error-text.ts'
 import { checkArguments } from '../core/validation/arguments.ts'
 import { flag, oneOf, resolveOptions } from '../core/validation/option-schemas.ts'
 import type { StandardSchemaV1 } from '../core/validation/standard-schema.ts'
@@ -92,7 +93,7 @@ export function defineIdType<const Prefix extends string>(
         try {
           return { value: parse(value as string) }
         } catch (error) {
-          return { issues: [{ message: (error as Error).message }] }
+          return { issues: [{ message: errorText(error) }] }
         }
       },
     },

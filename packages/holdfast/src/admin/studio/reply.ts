@@ -1,4 +1,5 @@
 import type { Log } from '../../core/diagnostics/log.ts'
+import { errorText } from '../../core/errors/error-text.ts'
 import { isHoldfastError } from '../../core/errors/errors.ts'
 
 export interface StudioReply {
@@ -37,9 +38,9 @@ export function jsonReply(status: number, value: unknown): StudioReply {
 
 /** Converts an error to a reply. Unknown errors are logged but not sent, because they may contain secrets. */
 export function errorReply(error: unknown, log: Log): StudioReply {
-  if (error instanceof HttpRefusal) return jsonReply(error.status, { message: error.message })
-  if (isHoldfastError(error, 'CONFIG_INVALID')) return jsonReply(400, { message: error.message })
+  if (error instanceof HttpRefusal) return jsonReply(error.status, { message: errorText(error) })
+  if (isHoldfastError(error, 'CONFIG_INVALID')) return jsonReply(400, { message: errorText(error) })
   log.warn('studio request failed', { error })
-  if (isHoldfastError(error)) return jsonReply(503, { code: error.code, message: error.message })
+  if (isHoldfastError(error)) return jsonReply(503, { code: error.code, message: errorText(error) })
   return jsonReply(500, { message: 'the request failed; see the server log for the cause' })
 }

@@ -1,6 +1,6 @@
 import { type Address, printAddress, urlOf } from '../../api/shards/citus-catalog.ts'
+import { errorText } from '../../core/errors/error-text.ts'
 import { isHoldfastError } from '../../core/errors/errors.ts'
-import { messageOf } from '../../core/errors/thrown.ts'
 import { printAge } from '../../core/text/print-age.ts'
 import { withoutLogins } from '../../core/text/secrets.ts'
 import { translatePostgresError } from '../../store/postgres/postgres-errors.ts'
@@ -99,7 +99,7 @@ async function report(invocation: Invocation, request: MoveRequest): Promise<Rep
     // Citus puts the remedy into the hint.
     const { hint } = thrown as { hint?: string }
     const error = withoutLogins(
-      isHoldfastError(thrown) ? describeCommandError(thrown).message : messageOf(thrown),
+      isHoldfastError(thrown) ? describeCommandError(thrown).message : errorText(thrown),
     )
     return {
       exitCode: EXIT.problem,

@@ -4,7 +4,7 @@ import type { AddressInfo } from 'node:net'
 import { type ResolvedAdmin, STATEMENT_TIMEOUT_MS } from '../../admin/api/options.ts'
 import { localStudio } from '../../admin/studio/local.ts'
 import type { Locks } from '../../concurrency/lock/locks.ts'
-import { messageOf } from '../../core/errors/thrown.ts'
+import { errorText } from '../../core/errors/error-text.ts'
 import { deferred } from '../../core/time/deferred.ts'
 import type { NamedStores, Store } from '../../store/store.ts'
 import { actorOf } from '../actor.ts'
@@ -109,7 +109,7 @@ async function serveUntilSignal(
     listener(request, response)
   })
   await once(server.listen(port, '127.0.0.1'), 'listening').catch((cause) => {
-    throw usageError(`cannot listen on port ${port}: ${messageOf(cause)}`, { cause })
+    throw usageError(`cannot listen on port ${port}: ${errorText(cause)}`, { cause })
   })
 
   const signalled = deferred<unknown>()

@@ -6,6 +6,7 @@ import {
   previewRecovery,
   readLog,
 } from '../../admin/api/queries/two-phase.ts'
+import { errorText } from '../../core/errors/error-text.ts'
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { printAge } from '../../core/text/print-age.ts'
 import type { Store } from '../../store/store.ts'
@@ -323,6 +324,6 @@ function printUnreachable(names: readonly string[]): string[] {
 }
 
 function describeParticipantError(error: unknown): string {
-  if (isHoldfastError(error)) return `${error.code}: ${error.message}`
-  return error instanceof Error ? error.message : 'the participant was not contacted'
+  if (isHoldfastError(error)) return `${error.code}: ${errorText(error)}`
+  return error instanceof Error ? errorText(error) : 'the participant was not contacted'
 }

@@ -1,3 +1,4 @@
+import { errorText } from '../../core/errors/error-text.ts'
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { printAge } from '../../core/text/print-age.ts'
 import { CLOCK_TOLERANCE_MS } from '../../core/time/clock-tolerance.ts'
@@ -77,7 +78,7 @@ export async function findFutureRows(store: Store): Promise<DoctorFinding[]> {
       if (!isHoldfastError(error)) throw error
       // Another check reports missing tables.
       if (error.code !== 'SCHEMA_VERSION_MISMATCH')
-        findings.push(note(CHECK, `could not check the times in ${name}`, error.message))
+        findings.push(note(CHECK, `could not check the times in ${name}`, errorText(error)))
     }
   }
   return findings.length > 0 ? findings : [ok(CHECK, "stored times agree with the store's clock")]

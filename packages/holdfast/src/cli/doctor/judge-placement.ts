@@ -1,4 +1,5 @@
 import { silentLog } from '../../core/diagnostics/log.ts'
+import { errorText } from '../../core/errors/error-text.ts'
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { LOCAL_ANCHORS } from '../../store/migrations/citus-sql.ts'
 import { readSeal } from '../../store/migrations/seal.ts'
@@ -18,7 +19,7 @@ export async function judgeIdentity({ shard }: OpenedStore): Promise<DoctorFindi
       return [
         problem(
           'identity',
-          error.message,
+          errorText(error),
           `check the address of each store, and the option home. If the former database is gone for good, run "holdfast store remove ${shard?.name}"`,
         ),
       ]

@@ -1,3 +1,4 @@
+import { errorText } from '../../core/errors/error-text.ts'
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { readMembership } from '../../replication/replica/members.ts'
 import { countWrongSums } from '../../replication/replica/sums/stored-sums.ts'
@@ -20,6 +21,6 @@ export async function judgeReplicaSums(store: Store): Promise<DoctorFinding[]> {
     // Another check reports missing tables.
     return error.code === 'SCHEMA_VERSION_MISMATCH'
       ? []
-      : [note(CHECK, "could not check the replica's checksums", error.message)]
+      : [note(CHECK, "could not check the replica's checksums", errorText(error))]
   }
 }

@@ -1,9 +1,11 @@
 /** Imports a user's module without a build step: JavaScript or TypeScript, ES modules or CommonJS. */
+
 import { spawnSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
-import { messageOf, toInspectable } from '../../core/errors/thrown.ts'
+import { errorText } from '../../core/errors/error-text.ts'
+import { toInspectable } from '../../core/errors/thrown.ts'
 import { CliError, usageError } from '../cli-error.ts'
 import { EXIT } from '../command.ts'
 import { framesOf } from './frames.ts'
@@ -50,7 +52,7 @@ async function importFile(path: string): Promise<Record<string, unknown>> {
     throw new CliError(
       'MODULE_UNREADABLE',
       EXIT.unreachable,
-      `${path} cannot be loaded: ${messageOf(cause)}`,
+      `${path} cannot be loaded: ${errorText(cause)}`,
       {
         cause,
         frames: cause instanceof SyntaxError ? locateSyntaxError(path) : framesOf(cause),

@@ -5,6 +5,7 @@ import { type RedisLike, redisLocks } from '../../concurrency/lock/redis/index.t
 import { storeLocks } from '../../concurrency/lock/store/store-engine.ts'
 import { type ZookeeperLike, zookeeperLocks } from '../../concurrency/lock/zookeeper/index.ts'
 import { consoleLog } from '../../core/diagnostics/log.ts'
+import { errorText } from '../../core/errors/error-text.ts'
 import type { Store } from '../../store/store.ts'
 import { CliError } from '../cli-error.ts'
 import { EXIT, type Invocation, textValue } from '../command.ts'
@@ -128,7 +129,7 @@ function unreachable(label: string, cause: unknown): CliError {
   return new CliError(
     'LOCK_ENGINE_UNAVAILABLE',
     EXIT.unreachable,
-    `${label} cannot be reached (${cause instanceof Error ? cause.message : String(cause)}): check the address and that the server is running`,
+    `${label} cannot be reached (${errorText(cause)}): check the address and that the server is running`,
     { cause },
   )
 }

@@ -1,7 +1,8 @@
 /** Reads holdfast.json, the configuration of `holdfast serve`. */
+
 import { readFileSync } from 'node:fs'
 import * as v from 'valibot'
-import { messageOf } from '../../core/errors/thrown.ts'
+import { errorText } from '../../core/errors/error-text.ts'
 import { checkArguments, isObject } from '../../core/validation/arguments.ts'
 import {
   count,
@@ -125,7 +126,7 @@ export function readText(path: string): string {
   try {
     return readFileSync(path, 'utf8')
   } catch (cause) {
-    throw usageError(`cannot read ${path}: ${messageOf(cause)}`, { cause })
+    throw usageError(`cannot read ${path}: ${errorText(cause)}`, { cause })
   }
 }
 

@@ -1,9 +1,10 @@
 /** The HTTP port for probes and for Prometheus. It needs no token, so it shows no error text and no address. */
+
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { type AnyHoldfast, INTERNALS } from '../../api/internals.ts'
-import { messageOf } from '../../core/errors/thrown.ts'
+import { errorText } from '../../core/errors/error-text.ts'
 import { SHARDS } from '../../core/validation/private-keys.ts'
 import { createMetrics } from '../../integrations/prometheus/metrics.ts'
 import type { Health } from '../../primitives/worker/health.ts'
@@ -54,7 +55,7 @@ export async function startMonitor(
   }
   await once(server.listen(port, host), 'listening').catch((cause: unknown) => {
     close()
-    throw usageError(`monitor cannot listen on ${host}:${port}: ${messageOf(cause)}`, { cause })
+    throw usageError(`monitor cannot listen on ${host}:${port}: ${errorText(cause)}`, { cause })
   })
   return { host, port: (server.address() as AddressInfo).port, close }
 }

@@ -1,5 +1,6 @@
+import { errorText } from '../errors/error-text.ts'
 import { isHoldfastError, remedyOf } from '../errors/errors.ts'
-import { isError, reasonOf, safeMessageOf, safeStackOf, toInspectable } from '../errors/thrown.ts'
+import { isError, toInspectable } from '../errors/thrown.ts'
 import { printable, printableLine } from '../text/printable.ts'
 
 export type LogFields = Readonly<Record<string, unknown>>
@@ -113,7 +114,7 @@ function isNest(methods: Readonly<Record<string, unknown>>): boolean {
 
 function toFields({ error, ...fields }: LogFields): Record<string, unknown> {
   const safe = toJsonValue(fields, 0) as Record<string, unknown>
-  return error === undefined ? safe : { ...safe, err: toJsonValue(error, 0) }
+  return error === undefined ? safe : { ...safe, err: thrownToJson(error, 0) }
 }
 
 const DEPTH_MAX = 5
@@ -130,6 +131,11 @@ function toJsonValue(value: unknown, depth: number): unknown {
   )
 }
 
+/** A thrown value that is not an error can be anything, such as the response of an HTTP client. */
+function thrownToJson(thrown: unknown, depth: number): unknown {
+  return isError(toInspectable(thrown)) ? toJsonValue(toInspectable(thrown), depth) : errorText(thrown)
+}
+
 /** Copies the standard fields of an error and its causes. Omits other fields, which may contain row data. */
 function errorFields(thrown: Error, depth: number): object {
   const error = toInspectable(thrown) as Error & { readonly code?: unknown }
@@ -137,11 +143,11 @@ function errorFields(thrown: Error, depth: number): object {
   return {
     __proto__: null, // without a constructor, pino reads the error type from `name`
     name,
-    message: message ? safeMessageOf(String(message)) : reasonOf(thrown),
+    message: errorText(error, message ? 'message' : 'causes'),
     ...((typeof code === 'string' || typeof code === 'number') && { code }),
     ...(isHoldfastError(thrown) && { outcome: thrown.outcome, remedy: remedyOf(thrown) }),
-    stack: safeStackOf(error),
-    ...(cause !== undefined && { cause: toJsonValue(cause, depth + 1) }),
+    stack: errorText(error, 'stack'),
+    ...(cause !== undefined && { cause: thrownToJson(cause, depth + 1) }),
   }
 }
 
@@ -154,7 +160,7 @@ function toLine(message: string, { error, ...fields }: LogFields = {}): string {
 /** Formats one line with the fields and the cause, but without a stack trace. */
 function toSummary(message: string, { error, ...fields }: LogFields): string {
   const text = withDetails(message, fields)
-  return error === undefined ? text : `${text}: ${printableLine(reasonOf(toInspectable(error)))}`
+  return error === undefined ? text : `${text}: ${printableLine(errorText(error, 'causes'))}`
 }
 
 function withDetails(message: string, fields: LogFields): string {
@@ -169,12 +175,12 @@ function withDetails(message: string, fields: LogFields): string {
 
 function textOf(thrown: unknown): string {
   const error = toInspectable(thrown)
-  const reason = reasonOf(error)
+  const reason = errorText(error, 'causes')
   if (isHoldfastError(error)) {
     const remedy = remedyOf(error)
     return remedy === undefined ? reason : `${reason}. ${remedy}`
   }
-  const stack = isError(error) ? safeStackOf(error) : undefined
-  if (stack === undefined) return reason
+  if (!isError(error) || !error.stack) return reason
+  const stack = errorText(error, 'stack')
   return stack.includes(reason) ? stack : `${reason}\n${stack}`
 }

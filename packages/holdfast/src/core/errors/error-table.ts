@@ -677,6 +677,16 @@ const sagaErrors = {
     cause: 'The saga can neither complete nor compensate without an operator.',
     remedy: 'Fix the cause, then run `holdfast sagas retry`.',
   },
+  RESULT_DROPPED: {
+    outcome: 'applied',
+    message: (d: { readonly jobId: string; readonly problem: string }) =>
+      `job "${d.jobId}" has completed, but its result was dropped: ${d.problem}`,
+    cause:
+      'The job returned a value that contains a socket, a stream or another event emitter, such as the response of an HTTP client. ' +
+      'Such a value leads to credentials, so it is never stored.',
+    remedy:
+      'Do not start the job again. Make it return only the fields that you need, such as `response.data`.',
+  },
   SAGA_NOT_FOUND: {
     outcome: 'not-applied',
     message: (d: OfSaga) => `there is no ${d.isJob === undefined ? 'job or saga' : nounOf(d)} "${d.sagaId}"`,

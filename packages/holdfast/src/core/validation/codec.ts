@@ -6,12 +6,17 @@
  * `{ "$holdfast": KIND, "value": … }`. An object of the application that has the key `$holdfast` is stored as
  * a list of entries, so it is never taken for a tag.
  *
- * A result may describe an effect that has already happened, so the codec accepts every kind of value.
+ * A result may describe an effect that has already happened, so the codec accepts all data, of whatever class.
+ * It refuses sockets, streams and other event emitters, because they lead to credentials. See not-data.ts.
  * Callers return the decoded value on the first run too, so that a replay cannot differ from it.
  */
 
 import { types } from 'node:util'
+import { errorText } from '../errors/error-text.ts'
 import { HoldfastError } from '../errors/errors.ts'
+import { describeLive, harmlessFields, isHttpResponse, isLive } from '../errors/not-data.ts'
+import { isError } from '../errors/thrown.ts'
+import { pathOfMember } from './json.ts'
 
 /**
  * The type of a value after Holdfast has stored it. Data stays as it is, including Date, bigint, bytes, Map
@@ -48,7 +53,7 @@ const TAG = '$holdfast'
 /**
  * Encodes a value as JSON text, or as null if it is `undefined`. See `Stored` for what `decodeResult`
  * returns.
- * @throws PAYLOAD_INVALID if the text exceeds `maxBytes`, or if a getter or `toJSON` of the value throws
+ * @throws PAYLOAD_INVALID if the text exceeds `maxBytes`, if the value contains an event emitter, or if a getter or `toJSON` of the value throws
  */
 export function encodeResult(subject: string, value: unknown, maxBytes: number): string | null {
   return encode(subject, value, maxBytes, 'result')
@@ -85,13 +90,18 @@ type Purpose = 'result' | 'foreign' | 'input' | 'compared'
 
 function encode(subject: string, value: unknown, maxBytes: number, purpose: Purpose): string | null {
   if (value === undefined) return null
-  const refusal = (message: string, options?: { cause: unknown }) =>
-    new HoldfastError('PAYLOAD_INVALID', { subject, issues: [{ path: '$', message }] }, options)
+  if (value instanceof DroppedResult) return JSON.stringify(tagged('dropped', value.problem))
+  const refusal = (message: string, options?: { cause: unknown }, path = '$') =>
+    new HoldfastError('PAYLOAD_INVALID', { subject, issues: [{ path, message }] }, options)
   let text: string
   try {
     text = JSON.stringify(toJson(value, maxBytes, purpose))
   } catch (cause) {
-    if (cause instanceof Inexact) throw refusal(cause.message)
+    if (cause instanceof Unfit) {
+      const error = refusal(cause.message, undefined, cause.path)
+      if (cause.isLive) liveRefusals.add(error)
+      throw error
+    }
     if (cause === TOO_LARGE) throw refusal(`the value has more than ${maxBytes} bytes as JSON`)
     const problem = cause instanceof RangeError ? 'is nested too deeply' : 'threw an error when it was read'
     throw refusal(`the value ${problem}`, { cause })
@@ -101,11 +111,28 @@ function encode(subject: string, value: unknown, maxBytes: number, purpose: Purp
   return text
 }
 
+const liveRefusals = new WeakSet<object>()
+
+/** True if an encoder has thrown `error` because the value contains an event emitter. */
+export function isNotData(error: unknown): error is HoldfastError<'PAYLOAD_INVALID'> {
+  return liveRefusals.has(error as object)
+}
+
+/** Takes the place of a job's result that was not data. It is only ever a whole value, and never a part of one. */
+export class DroppedResult {
+  readonly problem: string
+  constructor(problem: string) {
+    this.problem = problem
+  }
+}
+
 /** Decodes the result of `encodeResult`. Never pass it JSON that another program wrote. */
 export function decodeResult(text: string | null): unknown {
   if (text === null) return undefined
   const json: unknown = JSON.parse(text)
-  return text.includes(TAG) ? fromJson(json, []) : json
+  if (!text.includes(TAG)) return json
+  const { [TAG]: kind, value } = json as Record<string, unknown>
+  return kind === 'dropped' ? new DroppedResult(String(value)) : fromJson(json, [])
 }
 
 /** The header with which a participant announces that its result has tags. */
@@ -129,7 +156,22 @@ export function reviveResult(json: unknown): unknown {
   throw new HoldfastError('PAYLOAD_INVALID', { subject: 'result', issues })
 }
 
-class Inexact extends Error {}
+/** A part of the value is refused. */
+class Unfit extends Error {
+  readonly isLive: boolean
+  /** The keys that lead to the part. Each container adds its own as the error passes. */
+  readonly keys: (string | number)[] = []
+
+  constructor(message: string, { isLive } = { isLive: false }) {
+    super(message)
+    this.isLive = isLive
+  }
+
+  get path(): string {
+    return this.keys.reduce<string>(pathOfMember, '$')
+  }
+}
+
 const TOO_LARGE = Symbol('too large')
 const CIRCULAR = Symbol('circular')
 
@@ -164,7 +206,7 @@ function primitiveToJson(value: unknown): unknown {
 class Encoder {
   readonly #seen = new Map<object, number>()
   readonly #usesReferences: boolean
-  readonly #purpose: Purpose
+  #purpose: Purpose
   #valuesLeft: number
 
   constructor(maxValues: number, { purpose, usesReferences }: { purpose: Purpose; usesReferences: boolean }) {
@@ -175,6 +217,7 @@ class Encoder {
 
   encode(given: unknown): unknown {
     if (this.#valuesLeft-- < 0) throw TOO_LARGE
+    if (this.#isStrict && isError(given)) return this.#leniently(given)
     if (this.#purpose === 'input') assertExact(given)
     if (typeof given !== 'object' || given === null) return primitiveToJson(given)
     const number = this.#seen.get(given)
@@ -185,10 +228,24 @@ class Encoder {
     const value = isLeaf(given) ? given : dataOf(given)
     if (typeof value !== 'object' || value === null) return primitiveToJson(value)
     if (isLeaf(value)) return leafToJson(value)
-    if (this.#purpose === 'input' || this.#purpose === 'compared') assertReadable(value)
+    if (isLive(value)) throw new Unfit(describeLive(value), { isLive: true })
+    if (this.#isStrict) assertReadable(value)
     this.#seen.set(given, this.#seen.size)
     const json = this.#container(value)
     if (!this.#usesReferences) this.#seen.delete(given)
+    return json
+  }
+
+  get #isStrict(): boolean {
+    return this.#purpose === 'input' || this.#purpose === 'compared'
+  }
+
+  /** An error is never refused, because it describes something that has already gone wrong. */
+  #leniently(error: Error): unknown {
+    const purpose = this.#purpose
+    this.#purpose = 'result'
+    const json = this.encode(error)
+    this.#purpose = purpose
     return json
   }
 
@@ -205,23 +262,35 @@ class Encoder {
     )
     if (this.#purpose !== 'foreign' && entries.some(([key]) => key === TAG || !isPlainText(key)))
       return tagged('Object', this.#entries(entries))
-    return Object.fromEntries(entries.map(([key, member]) => [key, this.encode(member)]))
+    return Object.fromEntries(entries.map(([key, member]) => [key, this.#member(key, member)]))
+  }
+
+  #member(key: string | number, member: unknown): unknown {
+    try {
+      return this.encode(member)
+    } catch (error) {
+      if (error instanceof Unfit) error.keys.unshift(key)
+      throw error
+    }
   }
 
   #items(items: readonly unknown[]): unknown[] {
-    return Array.from(items, (item) => this.encode(item))
+    return Array.from(items, (item, index) => this.#member(index, item))
   }
 
   #entries(entries: readonly (readonly unknown[])[]): unknown[] {
-    return entries.map((entry) => this.#items(entry))
+    return entries.map(([key, member], index) => [
+      this.#member(index, key),
+      this.#member(typeof key === 'string' ? key : index, member),
+    ])
   }
 }
 
 function assertExact(value: unknown): void {
-  if (value !== undefined && !isData(value)) throw new Inexact(`a ${typeof value} cannot be stored`)
+  if (value !== undefined && !isData(value)) throw new Unfit(`a ${typeof value} cannot be stored`)
   if (typeof value !== 'object' || value === null || isLeaf(value)) return
   if (typeof Reflect.get(value, 'toJSON') === 'function')
-    throw new Inexact(
+    throw new Unfit(
       `an instance of ${value.constructor?.name} would change its type; pass the result of its toJSON()`,
     )
 }
@@ -234,20 +303,25 @@ function assertReadable(value: object): void {
   const isOrdinary = Object.prototype.toString.call(value) === '[object Object]'
   if (isPlain || (isOrdinary && Object.keys(value).length > 0)) return
   const remedy = types.isPromise(value) ? 'await it' : 'pass its content as a plain object'
-  throw new Inexact(`the data of an instance of ${value.constructor?.name} cannot be read; ${remedy}`)
+  throw new Unfit(`the data of an instance of ${value.constructor?.name} cannot be read; ${remedy}`)
 }
 
 /** Returns the part of an object that is data. */
 function dataOf(value: object): unknown {
+  if (isError(value)) return dataOfError(value)
   const { toJSON } = value as { toJSON?: unknown }
-  if (typeof toJSON === 'function') return toJSON.call(value)
-  if (types.isNativeError(value)) return { ...value, name: value.name, message: value.message }
+  if (typeof toJSON === 'function') return isHttpResponse(value) ? value : toJSON.call(value)
   // A result of pg also holds the type parsers of its connection.
   if ('_parsers' in value && typeof Reflect.get(value, 'parseRow') === 'function') {
     const { command, rowCount, oid, rows, fields } = value as Record<string, unknown>
     return { command, rowCount, oid, rows, fields }
   }
   return value
+}
+
+function dataOfError(error: Error): object {
+  const data = { ...harmlessFields(error), name: error.name, message: errorText(error) }
+  return 'stack' in data ? { ...data, stack: errorText(error, 'stack') } : data
 }
 
 function namedEntries(list: unknown[]): [string, unknown][] {

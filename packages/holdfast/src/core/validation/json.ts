@@ -1,4 +1,6 @@
 import { HoldfastError } from '../errors/errors.ts'
+import { describeLive, harmlessFields, isHttpResponse } from '../errors/not-data.ts'
+import { isError } from '../errors/thrown.ts'
 
 /**
  * Encodes a payload as JSON text, and rejects values that JSON would lose or change.
@@ -53,7 +55,9 @@ export function encodeJson(subject: string, value: unknown, limitBytes: number):
     try {
       checkDate(v, path)
       if (typeof (v as { toJSON?: unknown }).toJSON === 'function') {
-        return check((v as { toJSON: () => unknown }).toJSON(), path)
+        const json = (v as { toJSON: () => unknown }).toJSON()
+        checkRequest(v, json, path)
+        return check(json, path)
       }
       checkShape(v, path)
       if (Array.isArray(v)) {
@@ -75,6 +79,17 @@ export function encodeJson(subject: string, value: unknown, limitBytes: number):
     } finally {
       ancestors.delete(v)
     }
+  }
+
+  /** The `toJSON` of an HTTP client's error or response can return the headers of its request. */
+  function checkRequest(v: object, json: unknown, path: string): void {
+    if (isHttpResponse(v)) reject(path, describeLive(v))
+    if (
+      isError(v) &&
+      Object.keys(harmlessFields(v)).length < Object.keys(Object(json)).length &&
+      Object(json) === json
+    )
+      reject(path, `an instance of ${v.name} holds its request; pass its message and its code`)
   }
 
   function checkDate(v: object, path: string): void {
@@ -100,7 +115,8 @@ export function encodeJson(subject: string, value: unknown, limitBytes: number):
   }
 }
 
-function pathOfMember(path: string, name: string): string {
+export function pathOfMember(path: string, name: string | number): string {
+  if (typeof name === 'number') return `${path}[${name}]`
   return /^[A-Za-z_$][\w$]*$/.test(name) ? `${path}.${name}` : `${path}[${JSON.stringify(name)}]`
 }
 

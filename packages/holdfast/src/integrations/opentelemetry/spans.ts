@@ -4,10 +4,12 @@
  * Internal work, such as polling, runs in an empty context that suppresses tracing. Handlers, saga steps and
  * callbacks leave that context. They continue the trace of their message, or start a new trace.
  */
-import type { Attributes, Context, Link, Span } from '@opentelemetry/api'
+
+import type { Attributes, Context, Exception, Link, Span } from '@opentelemetry/api'
 import type { ChannelCalls, ContextChange, TracedMessage } from '../../core/diagnostics/channel-calls.ts'
 import { AROUND, CONTEXT_CHANNEL } from '../../core/diagnostics/channels.ts'
-import { isError, messageOf, toInspectable } from '../../core/errors/thrown.ts'
+import { errorText } from '../../core/errors/error-text.ts'
+import { isError, toInspectable } from '../../core/errors/thrown.ts'
 import { type Observers, observe, subscribeSafely } from '../observe.ts'
 import { lockOutcomeOf } from '../prometheus/measures.ts'
 import {
@@ -156,8 +158,8 @@ export function recordSpans(api: Api, onError: (error: unknown) => void): () => 
     span.setAttributes({ ...attributes, ...errorType(outcome) })
     if ('error' in outcome) {
       const error = toInspectable(outcome.error)
-      span.setStatus({ code: SpanStatusCode.ERROR, message: messageOf(error) })
-      if (isError(error)) span.recordException(error)
+      span.setStatus({ code: SpanStatusCode.ERROR, message: errorText(error) })
+      if (isError(error)) span.recordException(exceptionOf(error))
     }
     span.end()
   }
@@ -174,4 +176,10 @@ export function recordSpans(api: Api, onError: (error: unknown) => void): () => 
     const found = trace.getSpanContext(other)
     return found === undefined ? [] : [{ context: found }]
   }
+}
+
+/** The SDK takes the type of an exception from `code`, or else from `name`. */
+function exceptionOf(error: Error & { readonly code?: string }): Exception {
+  const { name, code } = error
+  return { name, ...(code && { code }), message: errorText(error), stack: errorText(error, 'stack') }
 }

@@ -9,7 +9,9 @@
  *
  * The memory of a connection is therefore limited to one request, one reply and the socket's buffer.
  */
+
 import type { Socket } from 'node:net'
+import { errorText } from '../../core/errors/error-text.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { orAbort } from '../../core/time/abort.ts'
 import { systemClock } from '../../core/time/clock.ts'
@@ -139,13 +141,13 @@ export class ServerConnection {
     })
     if (!isHoldfastError(error, 'THRIFT_MALFORMED')) return
     if (this.#frames.isCompact) {
-      this.#socket.write(compactException(error.message, this.#frames.transport))
+      this.#socket.write(compactException(errorText(error), this.#frames.transport))
       return
     }
     const header = { name: '', kind: KIND.exception, sequence: 0 }
     const frame = encodeThriftMessage(header, applicationException, {
       type: PROTOCOL_ERROR,
-      message: error.message,
+      message: errorText(error),
     })
     this.#socket.write(inTransport(frame, this.#frames.transport))
   }

@@ -1,3 +1,4 @@
+import { errorText } from '../../core/errors/error-text.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import type { Exceptions } from '../../primitives/thrift/idl.ts'
 
@@ -30,7 +31,7 @@ const TEMPORARY: ReadonlySet<string> = new Set([
 /** Returns the declared exception that a client receives for an error. */
 export function exceptionOf(error: unknown): Exceptions {
   if (isHoldfastError(error)) {
-    const { code, message } = error
+    const { code } = error
     const outcome = error.outcome === 'not-applied' ? error.outcome : 'unknown'
     // Replace the message, because it can reveal the name of a saga that clients must not see.
     if (code === 'SAGA_ID_TAKEN')
@@ -39,7 +40,7 @@ export function exceptionOf(error: unknown): Exceptions {
       }
     const field = SHOWN.get(code)
     if (field !== undefined)
-      return { [field]: { code, outcome, message: firstLine(message.replaceAll('\n', ' ')) } }
+      return { [field]: { code, outcome, message: firstLine(errorText(error).replaceAll('\n', ' ')) } }
     if (TEMPORARY.has(code))
       return { unavailable: { code, outcome, message: 'the server could not use its store or lock engine' } }
   }

@@ -3,8 +3,8 @@ import { once } from 'node:events'
 import { type AddressInfo, createServer } from 'node:net'
 import { createSecureContext, type SecureContext, TLSSocket } from 'node:tls'
 import type { Log } from '../../core/diagnostics/log.ts'
+import { errorText } from '../../core/errors/error-text.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
-import { messageOf } from '../../core/errors/thrown.ts'
 import { aborted } from '../../core/time/abort.ts'
 import { systemClock } from '../../core/time/clock.ts'
 import { FailureLogLimiter } from '../../primitives/worker/failure-log-limiter.ts'
@@ -54,7 +54,7 @@ export async function listenOnSocket(
       createSecureContext({ ...tls, minVersion: 'TLSv1.2', secureOptions: constants.SSL_OP_NO_RENEGOTIATION })
     await once(server.listen(port, host), 'listening')
   } catch (cause) {
-    const problems = [`cannot use the address or the certificate: ${messageOf(cause)}`]
+    const problems = [`cannot use the address or the certificate: ${errorText(cause)}`]
     throw new HoldfastError('CONFIG_INVALID', { subject: 'serveThrift', problems }, { cause })
   }
   server.on('error', (error) => warn('could not accept a Thrift connection', { error }))

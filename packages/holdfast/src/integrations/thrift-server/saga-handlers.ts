@@ -1,4 +1,5 @@
 import { type FoundSaga, findSagas, sendSignal } from '../../admin/api/actions/named-sagas.ts'
+import { errorText } from '../../core/errors/error-text.ts'
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { anySignal } from '../../core/time/abort.ts'
 import { after } from '../../core/time/timer.ts'
@@ -58,6 +59,8 @@ export function sagaHandlers(store: Store, sagas: readonly AnySaga[]): MethodHan
         return { id, name, state: 'cancelled', message: firstLine(error.details.reason) }
       if (isHoldfastError(error, 'SAGA_STUCK'))
         return { id, name, state: 'stuck', message: firstLine(error.details.reason) }
+      if (isHoldfastError(error, 'RESULT_DROPPED'))
+        return { id, name, state: 'completed', message: firstLine(errorText(error)) }
       if (!isHoldfastError(error, 'SAGA_FAILED')) throw error
       const { message, step, reason, details } = error.details.error
       const detailsJson = details && JSON.stringify(details)

@@ -1,3 +1,4 @@
+import { errorText } from '../../core/errors/error-text.ts'
 import { isHoldfastError, isPermanent } from '../../core/errors/errors.ts'
 import { orAbort } from '../../core/time/abort.ts'
 import { isName } from '../../core/validation/arguments.ts'
@@ -36,5 +37,5 @@ function isOutage(error: unknown): boolean {
 
 function toPublishFailure(broker: string, error: unknown): PublishResult {
   if (!isPermanent(error)) return { kind: 'unavailable', error }
-  return refused(broker, (error as Error).message, { cause: error })
+  return refused(broker, errorText(error), { cause: error })
 }

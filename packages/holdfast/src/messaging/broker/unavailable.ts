@@ -1,10 +1,11 @@
+import { errorText } from '../../core/errors/error-text.ts'
 import { HoldfastError, isHoldfastError, isPermanent } from '../../core/errors/errors.ts'
 
 /** Wraps `cause` in BROKER_UNAVAILABLE, unless it already says what is unavailable, or is permanent. */
 export function brokerUnavailable(broker: string, cause: unknown): Error {
   if (isHoldfastError(cause, 'BROKER_UNAVAILABLE') || isPermanent(cause)) return cause as Error
   if (isHoldfastError(cause, 'DESTINATION_UNAVAILABLE')) return cause
-  const reason = describeCause(cause)
+  const reason = errorText(cause ?? '')
   return new HoldfastError('BROKER_UNAVAILABLE', { broker, ...(reason !== '' && { reason }) }, { cause })
 }
 
@@ -23,11 +24,4 @@ export function missingDestination(broker: string, destination: string): Error {
     destination,
     'it does not exist; create it, or set the option createTopics',
   )
-}
-
-/** Unwraps an AggregateError, because Node leaves its message empty after a failed connection attempt. */
-function describeCause(cause: unknown): string {
-  if (cause instanceof AggregateError) return cause.errors.map(describeCause).join('; ')
-  if (cause instanceof Error) return cause.message
-  return cause === undefined ? '' : String(cause)
 }

@@ -6,6 +6,7 @@
  * - One time limit covers connecting, sending and reading.
  * - Its errors contain no header value, login or query, and it hides the token if a failure quotes it.
  */
+import { errorText } from '../../core/errors/error-text.ts'
 import { type HttpAddress, withoutToken } from '../../core/text/secrets.ts'
 import { anySignal } from '../../core/time/abort.ts'
 import { readBody } from '../../core/validation/read-body.ts'
@@ -66,7 +67,10 @@ export class NoAnswerError extends Error {
     // `fetch` puts the network error in `cause`. If the host has several addresses, that error is an
     // AggregateError without a message.
     const reason: NodeJS.ErrnoException = Object((cause as Error | undefined)?.cause ?? cause)
-    super(`no answer from ${shown}: ${reason.message || reason.code || reason.name || 'aborted'}`, { cause })
+    super(
+      `no answer from ${shown}: ${errorText(reason.message ?? '') || reason.code || reason.name || 'aborted'}`,
+      { cause },
+    )
     this.isUnavailable = NOT_CONNECTED.has(reason.code)
     // These error codes can also occur after the request was sent, while reading or writing the socket.
     this.isUnsent = this.isUnavailable && reason.syscall !== 'read' && reason.syscall !== 'write'

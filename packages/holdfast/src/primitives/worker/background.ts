@@ -16,9 +16,11 @@
  *
  * Invariant: a part never ends silently. Either `stop` was called, or an error is logged.
  */
+
 import { setMaxListeners } from 'node:events'
 import { asBackgroundWork } from '../../core/diagnostics/channels.ts'
 import type { Log, LogFields } from '../../core/diagnostics/log.ts'
+import { errorText } from '../../core/errors/error-text.ts'
 import { isHoldfastError, isPermanent } from '../../core/errors/errors.ts'
 import { toInspectable } from '../../core/errors/thrown.ts'
 import { type Backoff, backoffMs } from '../../core/time/backoff.ts'
@@ -295,8 +297,8 @@ export class BackgroundPart implements Background {
 
 function describe(thrown: unknown): string {
   const error = toInspectable(thrown)
-  if (isHoldfastError(error)) return `${error.code}: ${error.message}`
-  return error instanceof Error ? `${error.name}: ${error.message}` : String(error)
+  if (isHoldfastError(error)) return `${error.code}: ${errorText(error)}`
+  return error instanceof Error ? `${error.name}: ${errorText(error)}` : errorText(error)
 }
 
 function isReasonOf(error: unknown, ...signals: readonly AbortSignal[]): boolean {

@@ -1,4 +1,5 @@
 import type { ConstraintKind } from '../../core/errors/error-table.ts'
+import { errorText } from '../../core/errors/error-text.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { addressIn } from '../engine/address-in.ts'
 import { REMOVED_MESSAGE, SEALED } from '../sql/sealed.ts'
@@ -82,7 +83,7 @@ const TABLE: Readonly<Record<string, ErrorFactory>> = {
           { sqlState: '08P01', hint: 'the parameters do not fit the statement' },
           { cause },
         )
-      : unavailable(`or its proxy refused the request: ${cause.message}`)(cause, phase),
+      : unavailable(`or its proxy refused the request: ${errorText(cause)}`)(cause, phase),
   '08': unavailable('lost the connection'),
   '28': unavailable('refused the login; check user, password and pg_hba.conf'),
   '3D000': unavailable('does not have the requested database'),

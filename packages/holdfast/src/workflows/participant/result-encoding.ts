@@ -3,6 +3,7 @@
  * refused steps start with `!`, so they cannot be confused with JSON.
  */
 
+import { errorText } from '../../core/errors/error-text.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { checkArguments, isName, isObject } from '../../core/validation/arguments.ts'
 import { encodeResult } from '../../core/validation/codec.ts'
@@ -32,8 +33,9 @@ export function encodeBarrierResult(subject: string, result: NonNullable<unknown
 }
 
 /** @throws CONFIG_INVALID if the application has thrown a malformed refusal */
-export function encodeRefusal({ message, details: refusal }: HoldfastError<'STEP_REFUSED'>): string {
-  const { reason, details } = refusal
+export function encodeRefusal(refusal: HoldfastError<'STEP_REFUSED'>): string {
+  const { reason, details } = refusal.details
+  const message = errorText(refusal)
   checkArguments(
     'STEP_REFUSED',
     isName('reason', reason),

@@ -1,5 +1,5 @@
+import { errorText } from '../../core/errors/error-text.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
-import { messageOf } from '../../core/errors/thrown.ts'
 import { isName } from '../../core/validation/arguments.ts'
 import { reviveResult } from '../../core/validation/codec.ts'
 import { checkSchema, type StandardSchemaV1 } from '../../core/validation/standard-schema.ts'
@@ -46,6 +46,6 @@ export async function decodeAnswer<Result>(
     if (schema === undefined || !isUsed) return { kind, result: (result ?? undefined) as Result }
     return { kind, result: await checkSchema('result', schema, result) }
   } catch (cause) {
-    throw new HoldfastError('STEP_ANSWER_INVALID', { subject, reason: messageOf(cause) }, { cause })
+    throw new HoldfastError('STEP_ANSWER_INVALID', { subject, reason: errorText(cause) }, { cause })
   }
 }

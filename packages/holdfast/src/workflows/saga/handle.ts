@@ -3,7 +3,6 @@ import { parseError } from '../../core/error-record.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { throwIfAborted } from '../../core/time/abort.ts'
 import { checkArguments, isName } from '../../core/validation/arguments.ts'
-import { decodeResult } from '../../core/validation/codec.ts'
 import { abortSignal, resolveOptions, storedName } from '../../core/validation/option-schemas.ts'
 import type { SchemaInput } from '../../core/validation/standard-schema.ts'
 import { callIn, checkAlone, type HasStore, isHoldfast, splitTx } from '../../store/orm/call-in.ts'
@@ -12,6 +11,7 @@ import type { AnyTransaction, Store, Transaction } from '../../store/store.ts'
 import { checkSignal } from './declared-signals.ts'
 import type { SignalSchemas } from './definition.ts'
 import { currentState } from './journal/current-state.ts'
+import { decodeOutput } from './journal/job-result.ts'
 import { ABANDONED, ERASED_REASON, NEVER_BEGUN, type SagaEnd } from './journal/rows.ts'
 import { cancelIfPossible, insertSignal, isSaga } from './journal/signals.ts'
 import type { SagaState } from './journal/states.ts'
@@ -28,6 +28,7 @@ export interface SagaHandle<
    * Waits for the saga to end, in whichever process it runs, and returns its output.
    * @throws SAGA_FAILED after an error or a time-out, and SAGA_CANCELLED after a cancellation. The saga has compensated.
    * @throws SAGA_STUCK if the saga needs an operator
+   * @throws RESULT_DROPPED if a job has completed, but returned something other than data, such as an HTTP response
    * @throws SAGA_NOT_FOUND if the saga does not exist or its start has not committed yet
    * @throws STORE_UNAVAILABLE or TRANSACTION_TIMEOUT after 30 s without an answer from the database. The saga
    * continues, and `result` can be called again.
@@ -207,7 +208,7 @@ function outputOrThrow<Output>(id: string, { state, output, reason }: SagaEnd, i
   const subject = { sagaId: id, ...(isJob && { isJob }) }
   if (reason === ERASED_REASON)
     throw new HoldfastError('DATA_ERASED', { subject: `${isJob ? 'job' : 'saga'} "${id}"` })
-  if (state === 'completed') return decodeResult(output) as Output
+  if (state === 'completed') return decodeOutput(id, output) as Output
   const error = parseError(reason ?? '')
   if (state === 'cancelled') {
     // Nothing compensates a job that has begun.

@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest'
-import { messageOf, toInspectable } from '../../../src/core/errors/thrown.ts'
+import { errorText } from '../../../src/core/errors/error-text.ts'
+import { toInspectable } from '../../../src/core/errors/thrown.ts'
 
 const fail = (): never => {
   throw new Error('access denied')
@@ -27,7 +28,7 @@ it.each<[string, unknown]>([
 ])('returns a substitute for %s', (_, thrown) => {
   expect(toInspectable(thrown)).toBeInstanceOf(Error)
   expect(toInspectable(thrown) === thrown).toBe(false) // `not.toBe` would inspect the value and throw
-  expect(messageOf(thrown)).toMatch(/^the thrown value cannot be inspected/)
+  expect(errorText(thrown)).toMatch(/^the thrown value cannot be inspected/)
 })
 
 it('returns all other values unchanged', () => {
@@ -35,7 +36,7 @@ it('returns all other values unchanged', () => {
   circular.cause = circular
   for (const thrown of [circular, undefined, null, 1n, Symbol('s'), 'text', { code: 'A' }, () => 1])
     expect(toInspectable(thrown)).toBe(thrown)
-  expect(messageOf(circular)).toBe('a')
-  expect(messageOf('text')).toBe('text')
-  expect(messageOf(undefined)).toBe('undefined')
+  expect(errorText(circular)).toBe('a')
+  expect(errorText('text')).toBe('text')
+  expect(errorText(undefined)).toBe('undefined')
 })

@@ -8,6 +8,7 @@
  */
 
 import { randomUUID } from 'node:crypto'
+import { errorText } from '../../../core/errors/error-text.ts'
 import { isHoldfastError } from '../../../core/errors/errors.ts'
 import type { Expiry } from '../../../primitives/worker/expiry.ts'
 import { sql } from '../../../store/sql/sql.ts'
@@ -140,7 +141,7 @@ export async function audited<T>(
 export function resultOfError(id: string, error: unknown): ItemResult {
   if (!isHoldfastError(error)) return { id, outcome: 'unknown', reason: 'an unexpected error occurred' }
   const outcome = ({ applied: 'done', 'not-applied': 'failed', unknown: 'unknown' } as const)[error.outcome]
-  return { id, outcome, reason: error.message.slice(0, 300) }
+  return { id, outcome, reason: errorText(error).slice(0, 300) }
 }
 
 export async function listAudit(reader: BoundedReader, request: PageRequest): Promise<Page<AuditEntry>> {

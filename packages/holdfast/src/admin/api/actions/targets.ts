@@ -2,6 +2,7 @@
 
 import { createHash } from 'node:crypto'
 import { storeLocks } from '../../../concurrency/lock/store/store-engine.ts'
+import { errorText } from '../../../core/errors/error-text.ts'
 import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
 import { checkArguments } from '../../../core/validation/arguments.ts'
 import { changeDeadLetters, matching } from '../../../messaging/dead-letters/dead-letters.ts'
@@ -207,7 +208,7 @@ function sagas(context: Context, request: SagaRequest): Targets {
         )
       } catch (error) {
         if (!isHoldfastError(error, 'SAGA_STATE')) throw error
-        return items.map(([id]) => ({ id, outcome: 'skipped', reason: error.message }))
+        return items.map(([id]) => ({ id, outcome: 'skipped', reason: errorText(error) }))
       }
     },
   }

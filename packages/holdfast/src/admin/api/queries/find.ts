@@ -1,3 +1,4 @@
+import { errorText } from '../../../core/errors/error-text.ts'
 import { isHoldfastError } from '../../../core/errors/errors.ts'
 import { ENDED_STATES, isInFlight, SAGA_STATES } from '../../../workflows/saga/journal/states.ts'
 import type { FoundItems, Page, WaitingMessage } from '../model.ts'
@@ -17,7 +18,7 @@ export async function find(context: Context, search: string): Promise<FoundItems
   const few = (reader: BoundedReader): BoundedReader => ({ ...reader, maxCount: SEARCHED_MAX })
   const unreadable = (subject: string) => (error: unknown) => {
     if (!isHoldfastError(error) || error.code === 'STORE_UNAVAILABLE') throw error
-    notes.add(`Could not search the ${subject}: ${error.message}`)
+    notes.add(`Could not search the ${subject}: ${errorText(error)}`)
     return null
   }
   async function collect<Item extends { id: string }>(

@@ -1,3 +1,4 @@
+import { errorText } from '../../../core/errors/error-text.ts'
 import { type HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
 import { readGroupStats } from '../../../messaging/queue/stats.ts'
 import { sql } from '../../../store/sql/sql.ts'
@@ -32,7 +33,7 @@ export async function readNow(context: Context): Promise<Now> {
       kind: 'unreadable',
       level: 'warning',
       subject,
-      found: `could not read the status of "${subject}": ${error.message}`,
+      found: `could not read the status of "${subject}": ${errorText(error)}`,
       advice: 'run "holdfast doctor"',
     })
     return null

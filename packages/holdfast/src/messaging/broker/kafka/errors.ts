@@ -1,3 +1,5 @@
+import { errorText } from '../../../core/errors/error-text.ts'
+
 /** @see https://kafka.apache.org/protocol#protocol_error_codes */
 export const CODES = {
   NONE: 0,
@@ -58,12 +60,12 @@ export function isUnreadable(error: unknown): boolean {
  * invalid certificate or a wrong password.
  */
 export function explainKafkaError(error: unknown): string {
-  if (!(error instanceof Error)) return String(error)
+  if (!(error instanceof Error)) return errorText(error)
   // The driver decompresses in WebAssembly, whose errors do not have a useful message.
   if (error.name === 'RuntimeError')
     return "cannot decompress a record batch; Java's snappy format needs @platformatic/kafka 2.15 or later"
   if (error instanceof AggregateError) return error.errors.map(explainKafkaError).join(' ')
-  const message = (error as { serverErrorMessage?: string }).serverErrorMessage || error.message
+  const message = errorText((error as { serverErrorMessage?: string }).serverErrorMessage || error)
   return error.cause === undefined
     ? message
     : `${message.replace(/\.$/, '')}: ${explainKafkaError(error.cause)}`

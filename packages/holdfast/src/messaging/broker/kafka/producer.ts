@@ -13,7 +13,9 @@
  *
  * docs/design/kafka-driver.md explains why the driver's own producer is not used.
  */
+
 import { randomInt } from 'node:crypto'
+import { errorText } from '../../../core/errors/error-text.ts'
 import { HoldfastError, isHoldfastError, isPermanent } from '../../../core/errors/errors.ts'
 import { orAbort } from '../../../core/time/abort.ts'
 import type { PublishResult } from '../broker.ts'
@@ -197,7 +199,7 @@ function verdictOf({ code, error }: BatchOutcome): BatchVerdict {
 function recordBatchOutcome(rounds: Rounds, outcome: BatchOutcome): boolean {
   const { batch, code, error: cause } = outcome
   const refusal = () =>
-    refused('kafka', code === undefined ? (cause as Error).message : `${code} for topic ${batch.topic}`, {
+    refused('kafka', code === undefined ? errorText(cause) : `${code} for topic ${batch.topic}`, {
       cause,
     })
   switch (verdictOf(outcome)) {

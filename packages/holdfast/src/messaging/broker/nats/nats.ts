@@ -1,5 +1,6 @@
 import * as v from 'valibot'
 import type { Logger } from '../../../core/diagnostics/log.ts'
+import { errorText } from '../../../core/errors/error-text.ts'
 import { orAbort } from '../../../core/time/abort.ts'
 import { type Clock, systemClock } from '../../../core/time/clock.ts'
 import { checkArguments } from '../../../core/validation/arguments.ts'
@@ -241,7 +242,9 @@ export function natsBroker(client: NatsClient, options: NatsOptions = {}): NatsB
     return topics.run(topic, () =>
       findOrCreate(topic, create).then(layoutOfStream, (cause: Error) => {
         if (cause.name !== 'JetStreamApiError') throw cause
-        throw destinationUnavailable(connection.label, `stream ${streamOf(topic)}`, cause.message, { cause })
+        throw destinationUnavailable(connection.label, `stream ${streamOf(topic)}`, errorText(cause), {
+          cause,
+        })
       }),
     )
   }

@@ -1,3 +1,4 @@
+import { errorText } from '../../../core/errors/error-text.ts'
 import { isHoldfastError } from '../../../core/errors/errors.ts'
 import { checkArguments, hasMethods, isText } from '../../../core/validation/arguments.ts'
 import { PEER_MESSAGE_BYTES_MAX } from '../peer-link.ts'
@@ -27,7 +28,7 @@ export async function handlePeerRequest(
     const fallback = error instanceof SyntaxError ? 'PAYLOAD_INVALID' : 'INTERNAL'
     const code = isHoldfastError(error) ? error.code : fallback
     const status = code === 'PAYLOAD_INVALID' || code === 'CONFIG_INVALID' ? 400 : 503
-    const message = code === 'CONFIG_INVALID' ? (error as Error).message : undefined
+    const message = code === 'CONFIG_INVALID' ? errorText(error) : undefined
     return { status, body: JSON.stringify({ error: code, message }) }
   }
 }

@@ -1,5 +1,6 @@
 /** The HTTP headers, status codes and error bodies of a step call. See docs/reference/participants.md. */
 
+import { errorText } from '../../../core/errors/error-text.ts'
 import { HoldfastError, isHoldfastError, type PayloadIssue } from '../../../core/errors/errors.ts'
 import { checkArguments, isObject } from '../../../core/validation/arguments.ts'
 import { checkStepCall } from '../call-options.ts'
@@ -111,7 +112,8 @@ export function answerOfError(
     return { status: 503, body: { error: { code: 'STEP_BUSY', message } }, retryAfterS: 1 }
   }
   if (!isHoldfastError(error)) return internalError()
-  const { code, message } = error
+  const { code } = error
+  const message = errorText(error)
   if (isHoldfastError(error, 'STEP_REFUSED')) {
     const { reason = 'refused', details } = error.details
     return {

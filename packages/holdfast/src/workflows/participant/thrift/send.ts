@@ -1,3 +1,4 @@
+import { errorText } from '../../../core/errors/error-text.ts'
 import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
 import { orAbort, throwIfAborted } from '../../../core/time/abort.ts'
 import { systemClock } from '../../../core/time/clock.ts'
@@ -56,7 +57,7 @@ export async function sendThriftCall<Args, Result>(
     ]
     connection?.close()
     if (isHoldfastError(cause, 'HANDLER_MISSING'))
-      throw missingHandler(subject, `${target.label}: ${cause.message}`)
+      throw missingHandler(subject, `${target.label}: ${errorText(cause)}`)
     if (!isSent) throwIfAborted(signal)
     const { code, message } = (cause ?? {}) as { code?: string; message?: string }
     const reason = `no answer from ${target.label}: ${message || code || 'aborted'}${remedies.join('')}`

@@ -57,6 +57,7 @@ const FINAL_CODES: ReadonlySet<string> = new Set([
   'SCHEMA_VERSION_MISMATCH',
   'WAIT_TIMEOUT',
   'SAGA_FAILED',
+  'RESULT_DROPPED',
   'SAGA_ID_TAKEN',
 ])
 

@@ -2,7 +2,6 @@ import * as v from 'valibot'
 import { errorJson } from '../../../core/error-record.ts'
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import { checkArguments } from '../../../core/validation/arguments.ts'
-import { decodeResult } from '../../../core/validation/codec.ts'
 import { resolveOptions } from '../../../core/validation/option-schemas.ts'
 import { WORK } from '../../../core/validation/private-keys.ts'
 import type { Transaction } from '../../../store/store.ts'
@@ -10,6 +9,7 @@ import type { AnySaga, ChildOptions, ChildSaga } from '../definition.ts'
 import { never } from '../execution/active-calls.ts'
 import type { BranchPosition, PositionedCall } from '../execution/branch-position.ts'
 import type { SagaRun } from '../execution/saga-run.ts'
+import { decodeOutput } from '../journal/job-result.ts'
 import { NEVER_STARTED } from '../journal/journal-tree.ts'
 import { removeFormerChild } from '../journal/restart.ts'
 import { type CallRow, childOf, type NewSaga, type SagaEnd, STAGE } from '../journal/rows.ts'
@@ -80,7 +80,7 @@ export function callChild(
       inputHash: hashValue(text),
     })
     if (row.stage === STAGE.begun) row = await awaitEnd(branch, call, child, row)
-    if (row.outcome === 'done') return decodeResult(row.result)
+    if (row.outcome === 'done') return decodeOutput(child.id, row.result)
     await compensateFirst(branch, call, [row])
     throw branch.failure(row)
   })

@@ -1,6 +1,5 @@
 /** Compensates a child saga for its parent. */
 
-import { decodeResult } from '../../../core/validation/codec.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../../store/store.ts'
 import type { CompensationCause } from '../execution/cancellation.ts'
@@ -8,6 +7,7 @@ import { neverAborted } from '../execution/compensate.ts'
 import { retryStatement } from '../execution/retry-statement.ts'
 import type { SagaRun } from '../execution/saga-run.ts'
 import { insertDecision } from '../journal/call-statements.ts'
+import { decodeOutputIfKept } from '../journal/job-result.ts'
 import { type CallRow, JOB_CALL } from '../journal/rows.ts'
 import { cancelChild } from '../journal/signals.ts'
 import { isForward, type SagaState } from '../journal/states.ts'
@@ -32,7 +32,7 @@ export async function reverseChild(
   row: CallRow,
   { reopens }: { readonly reopens: boolean },
 ): Promise<false | { result: unknown }> {
-  if (row.outcome === 'done' && !reopens) return { result: decodeResult(row.result) }
+  if (row.outcome === 'done' && !reopens) return { result: decodeOutputIfKept(row.result) }
   const { store } = run.env
   const ask = async (description: string, work: (tx: Transaction) => Promise<unknown>): Promise<void> => {
     await retryStatement(run, description, () => store.transaction(work))
@@ -50,7 +50,7 @@ export async function reverseChild(
     if (found.state === 'stuck')
       throw new Error(`saga "${child.id}" is stuck; resolve that child saga, then retry its parent`)
     if (found.state === 'completed') {
-      if (!reopens) return { result: decodeResult(found.output) }
+      if (!reopens) return { result: decodeOutputIfKept(found.output) }
       if (Number(found.pivots) > 0)
         throw new Error(
           `saga "${child.id}" has passed its pivot or confirmed a reservation; pass a compensate option to s.child, then retry`,

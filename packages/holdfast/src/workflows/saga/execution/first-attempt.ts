@@ -5,6 +5,7 @@
  * its retry loop takes the ended attempt as its first. Until then the run is active and tracks the attempt, so a stop, a
  * cancellation and a lost lease treat it like any other. The model first-attempt.ts in the tests shows why each rule is needed.
  */
+
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { decodeResult } from '../../../core/validation/codec.ts'
 import { idempotencyKey } from '../../participant/step.ts'
@@ -16,8 +17,8 @@ import {
   SingleAttempt,
 } from '../attempts/single-attempt.ts'
 import type { JobWork } from '../job-context.ts'
+import { encodeJobResult } from '../journal/job-result.ts'
 import { begunJobRow, type CallRow, JOB_CALL, STAGE } from '../journal/rows.ts'
-import { encodeStepResult } from '../journal/value.ts'
 import { runJobAttempt } from './job-attempt.ts'
 import type { SagaRun } from './saga-run.ts'
 
@@ -107,7 +108,7 @@ class FirstAttempt implements AttemptSubject, AttemptContext, BegunAttempt {
       this.limitAtMs = store.clock.monotonic() + timeoutMs
       this.running = runJobAttempt(run, this.call, this, (context) =>
         work(decodeResult(run.row.input), context),
-      ).then((value) => encodeStepResult(this.step, value))
+      ).then((value) => encodeJobResult(run.env, value))
       run.attempts.track(this)
       return this.running
     })

@@ -1,4 +1,5 @@
 import * as crypto from 'node:crypto'
+import { errorText } from '../../../core/errors/error-text.ts'
 import { isSchema } from '../../../core/validation/arguments.ts'
 import { canonical } from '../../../core/validation/canonical.ts'
 import { encodeInput, encodeResult } from '../../../core/validation/codec.ts'
@@ -46,6 +47,6 @@ export function encodeStepResult(step: string, value: unknown): string | null {
   try {
     return encodeSagaResult(`result of step "${step}"`, value)
   } catch (cause) {
-    throw new UnstorableResult((cause as Error).message, { cause })
+    throw new UnstorableResult(errorText(cause), { cause })
   }
 }

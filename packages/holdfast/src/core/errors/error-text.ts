@@ -1,0 +1,118 @@
+/**
+ * The only way to turn an error into text. Logs, spans, health, stored errors, answers and the command line all use it, so
+ * none of them can forget to remove a secret. The error itself is never changed, and the application's `catch` gets all of it.
+ */
+import { withoutSecrets } from '../text/secrets.ts'
+import { harmlessFields } from './not-data.ts'
+import { CAUSE_KEYS, DEPTH_MAX, isError, toInspectable } from './thrown.ts'
+
+/**
+ * Describes any thrown value, without the values of statements and the secrets of addresses. Never throws.
+ *
+ * - `message` is the error's own message.
+ * - `causes` adds the messages of its causes, because "fetch failed" alone names no problem.
+ * - `stack` is the message with its name and its stack trace.
+ */
+export function errorText(thrown: unknown, form: 'message' | 'causes' | 'stack' = 'message'): string {
+  const error = toInspectable(thrown)
+  if (form === 'causes') return withCauses(error, 0)
+  return form === 'stack' && isError(error) ? stackOf(error) : messageOf(error, 0)
+}
+
+function messageOf(thrown: unknown, depth: number): string {
+  if (typeof thrown !== 'object' || thrown === null) return cleaned(String(thrown))
+  const { message, errors } = thrown as Partial<AggregateError>
+  if (typeof message !== 'string') return cleaned(isError(thrown) ? String(message) : jsonOf(thrown))
+  if (isDriverError(thrown) && ANY_STATEMENT.test(message)) return cleaned(message, ANY_STATEMENT)
+  if (depth >= DEPTH_MAX) return cleaned(message)
+  // If all addresses of a host refuse the connection, Node throws an AggregateError with an empty message.
+  if (message === '' && Array.isArray(errors))
+    return errors.map((each) => messageOf(toInspectable(each), depth + 1)).join(', ')
+  // A wrapper may quote its cause anywhere in its own message.
+  const cause = CAUSE_KEYS.map((name) => Reflect.get(thrown, name)).find(isError)
+  const quoted = typeof cause?.message === 'string' && cause.message !== '' && message !== cause.message
+  return cleaned(quoted ? message.replace(cause.message, () => messageOf(cause, depth + 1)) : message)
+}
+
+function withCauses(thrown: unknown, depth: number): string {
+  const { message, cause, errors } = Object(thrown) as Partial<AggregateError>
+  const own = messageOf(thrown, 0)
+  if (typeof message !== 'string' || depth >= DEPTH_MAX) return own
+  if (message === '' && Array.isArray(errors))
+    return errors.map((each) => withCauses(toInspectable(each), depth + 1)).join(', ')
+  const more = withCauses(toInspectable(cause ?? ''), depth + 1)
+  if (own.includes(more)) return own
+  return own === '' ? more : `${own}: ${more}`
+}
+
+/** A library may change the message after the trace was taken. The trace then has the old one, and only its frames are kept. */
+function stackOf(error: Error): string {
+  const { name, message, stack } = error
+  const text = messageOf(error, 0)
+  const at = message === '' || typeof stack !== 'string' ? -1 : stack.indexOf(message)
+  const title = at < 0 ? `${name}${text === '' ? '' : ': '}` : cleaned(String(stack).slice(0, at))
+  if (typeof stack !== 'string') return title + text
+  const frames = stack.slice(at < 0 ? 0 : at + message.length).match(/^ +at .*$/gm) ?? []
+  return [title + text, ...frames].join('\n')
+}
+
+/** Describes an object that was thrown in place of an error, such as a response. */
+function jsonOf(thrown: object): string {
+  // Reads the member from its owner, because `value` is already the result of `toJSON`.
+  function harmless(this: Record<string, unknown>, key: string, value: unknown): unknown {
+    if (isError(this[key])) return messageOf(this[key], DEPTH_MAX)
+    return typeof value === 'bigint' ? String(value) : value
+  }
+  try {
+    const fields = harmlessFields(thrown)
+    if (Object.keys(fields).length === 0) return String(thrown)
+    return JSON.stringify(Array.isArray(thrown) ? Object.values(fields) : fields, harmless)
+  } catch {
+    return 'a value that cannot be shown'
+  }
+}
+
+/** The places where libraries and PostgreSQL quote the values of a statement, each with the part that remains. */
+const QUOTED_VALUES: readonly (readonly [RegExp, string])[] = [
+  // Prisma prints the arguments of the call, and then the problem.
+  [/(Invalid `[^`]+` invocation)[\s\S]*\n(.+)\s*$/, '$1: $2'],
+  // Drizzle
+  [/(Failed query: [\s\S]*?)\nparams: [\s\S]*/, '$1'],
+  // MikroORM appends the detail of PostgreSQL, which has the row or its key.
+  [/\n? - detail: [\s\S]*/, ''],
+  // PostgreSQL quotes a value that does not fit its column.
+  [
+    /(invalid input (?:syntax|value) for .{1,200}?: |out of range: |malformed \w+ literal: )"[\s\S]*"/,
+    '$1"***"',
+  ],
+  [/(value )"[^"]*"( is out of range for type)/, '$1"***"$2'],
+]
+
+/** The start of a statement that a query builder has written. A sentence does not start like this. */
+const BUILT_STATEMENT =
+  /(?<=^|: )(?:insert into|update ["`]|delete from|select [\s\S]*? from ["`]|with ["`])/i
+/** The start of any statement. Only for errors of a driver. */
+const ANY_STATEMENT = /^\s*(?:insert|update|delete|select|with|merge|replace|call)\b/i
+
+function cleaned(message: string, statement = BUILT_STATEMENT): string {
+  const rest = QUOTED_VALUES.reduce((text, [pattern, kept]) => text.replace(pattern, kept), message)
+  const text = withoutStatement(rest, statement)
+  return withoutSecrets(text === message ? text : text.trimStart())
+}
+
+/** Knex and MikroORM put the statement, with its values filled in, before the database's message. */
+function withoutStatement(message: string, statement: RegExp): string {
+  const end = message.lastIndexOf(' - ')
+  const start = end < 0 ? -1 : message.slice(0, end).search(statement)
+  return start < 0 ? message : message.slice(0, start) + message.slice(end + ' - '.length)
+}
+
+function isDriverError({
+  severity,
+  code,
+}: {
+  readonly severity?: unknown
+  readonly code?: unknown
+}): boolean {
+  return typeof severity === 'string' || (typeof code === 'string' && code.startsWith('SQLITE_'))
+}
