@@ -40,7 +40,7 @@ export async function serve(
     if (handler !== undefined) {
       const isLost = losesAnswer(incoming)
       const respond: Handler = (request) => handler(request).finally(() => isLost && outgoing.destroy())
-      await toNodeHandler(respond)(incoming, outgoing).catch(() => outgoing.destroy())
+      await toNodeHandler(respond)(incoming, outgoing, () => outgoing.destroy())
       return
     }
     const [route, name] = match(incoming.method ?? '', incoming.url ?? '', routes)

@@ -69,8 +69,16 @@ function fromNode(request: IncomingMessage, parsed: unknown): Omit<Exchange, 'se
       if (!request.readableEnded)
         return readJson(request.iterator({ destroyOnReturn: false })).finally(() => request.resume())
       const isRaw = typeof parsed === 'string' || parsed instanceof Uint8Array
-      return readJson([isRaw ? parsed : (JSON.stringify(parsed) ?? '')])
+      return readJson([isRaw ? parsed : stringify(parsed)])
     },
+  }
+}
+
+function stringify(parsed: unknown): string {
+  try {
+    return JSON.stringify(parsed) ?? ''
+  } catch {
+    throw new HttpRefusal(400, 'the request is nested too deeply')
   }
 }
 
@@ -79,12 +87,17 @@ type BodyChunk = string | Uint8Array
 async function readJson(source: AsyncIterable<BodyChunk> | Iterable<BodyChunk>): Promise<unknown> {
   const chunks: Buffer[] = []
   let sizeBytes = 0
-  for await (const chunk of source) {
-    sizeBytes += Buffer.byteLength(chunk)
-    if (sizeBytes > REQUEST_LIMIT_BYTES)
-      throw new HttpRefusal(413, `the request has more than ${REQUEST_LIMIT_BYTES} bytes`)
-    chunks.push(Buffer.from(chunk))
+  try {
+    for await (const chunk of source) {
+      sizeBytes += Buffer.byteLength(chunk)
+      if (sizeBytes > REQUEST_LIMIT_BYTES) break
+      chunks.push(Buffer.from(chunk))
+    }
+  } catch {
+    throw new HttpRefusal(400, 'the body of the request is incomplete')
   }
+  if (sizeBytes > REQUEST_LIMIT_BYTES)
+    throw new HttpRefusal(413, `the request has more than ${REQUEST_LIMIT_BYTES} bytes`)
   return parseRequestJson(Buffer.concat(chunks).toString())
 }
 

@@ -15,6 +15,7 @@ import { isolation } from '../../store/transaction/transaction-options.ts'
 import type { Holdfast } from '../holdfast.ts'
 import { internalsOf } from '../internals.ts'
 import { isScope, type OnceSettings, runOnce } from '../once.ts'
+import { isMalformedBody, problem, withWatchedParsers } from './client-errors.ts'
 import { fingerprintOf } from './request-fingerprint.ts'
 
 export interface IdempotentOptions<Context> extends Pick<OnceSettings, 'isolation' | 'timeoutMs'> {
@@ -62,7 +63,7 @@ class Refusal {
  *
  * If `handler` throws or returns a status of 400 or above, its writes roll back and nothing is stored, so the
  * client can retry with the same key. The route itself responds with:
- * - 400 if the key is missing or malformed;
+ * - 400 if the key is missing or malformed, or if `handler` lets an error of `request.json()` or `request.formData()` escape;
  * - 409 while the first request with this key is still running;
  * - 410 if an operator has erased the stored response;
  * - 422 if the key was used with another method, path, query or body. JSON and forms are compared by content.
@@ -108,7 +109,8 @@ export function idempotent<Tx, Context = AnyContext>(
     )
     refuseNesting('idempotent', internals.store)
     checkArguments('idempotent', isUnread(request))
-    const body = await readBody(request, maxPayloadBytes)
+    const body = await readBody(request, maxPayloadBytes).catch(() => null)
+    if (body === null) return problem(400, 'The body of the request is incomplete')
     if (body === undefined) return problem(413, `The request has more than ${maxPayloadBytes} bytes`)
 
     let cookies: string[] = []
@@ -149,6 +151,7 @@ export function idempotent<Tx, Context = AnyContext>(
 
 function responseTo(error: unknown): Response {
   if (error instanceof Refusal) return error.response
+  if (isMalformedBody(error)) return problem(400, 'The body of the request cannot be parsed')
   if (isHoldfastError(error, 'IDEMPOTENCY_KEY_REUSED')) return problem(422, 'Idempotency-Key is already used')
   if (isHoldfastError(error, 'IDEMPOTENCY_KEY_IN_USE'))
     return problem(409, 'A request is outstanding for this Idempotency-Key')
@@ -167,10 +170,7 @@ function parseKey(header: string): string | undefined {
 
 /** Each attempt of the transaction needs a request whose body is unread. */
 function withBody({ url, method, headers, signal }: Request, body: Uint8Array): Request {
-  return new Request(url, { method, headers, signal, body: body.length === 0 ? null : body })
-}
-
-/** @see RFC 9457, "Problem Details for HTTP APIs" */
-function problem(status: number, title: string): Response {
-  return Response.json({ title, status }, { status, headers: { 'content-type': 'application/problem+json' } })
+  return withWatchedParsers(
+    new Request(url, { method, headers, signal, body: body.length === 0 ? null : body }),
+  )
 }

@@ -1,5 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
+import { consoleLog } from '../../core/diagnostics/log.ts'
 import { checkArguments, isFunction } from '../../core/validation/arguments.ts'
+import { isMalformedBody, problem, withWatchedParsers } from './client-errors.ts'
 
 /** A request of node:http, Express or Fastify. Fastify keeps Node's request in `raw`. */
 interface FrameworkRequest {
@@ -21,11 +23,15 @@ interface FastifyReply {
  * Fastify or NestJS. The route's second argument is the framework's own request, with its user and
  * parameters.
  *
- * If a body parser has already run, the route receives the parsed body as JSON. If the route throws, the
- * returned promise rejects: Express 5, Fastify and NestJS then call their error handlers. With node:http or
- * Express 4, catch the error yourself.
+ * If a body parser has already run, the route receives the parsed body as JSON.
  *
- * @throws CONFIG_INVALID if `route` is not a function, or a multipart parser has consumed the request
+ * Nothing that a client sends ends the process. A request that cannot be parsed gets status 400, also if the route lets
+ * the error of `request.json()` escape. An aborted upload ends quietly. If the route throws any other error, Express,
+ * Fastify and NestJS call their error handlers. On node:http, the client gets status 500, and the error is printed.
+ *
+ * If you call the handler from your own function on Express 4, pass `next` on as the third argument.
+ *
+ * @throws CONFIG_INVALID if `route` is not a function
  * @example
  * ```ts
  * app.post('/orders', toNodeHandler(placeOrder))
@@ -33,18 +39,76 @@ interface FastifyReply {
  */
 export function toNodeHandler<Context = IncomingMessage>(
   route: (request: Request, context: Context) => Response | PromiseLike<Response>,
-): (request: object, response: object) => Promise<void> {
+): (request: object, response: object, next?: (error: unknown) => void) => Promise<void> {
   checkArguments('toNodeHandler', isFunction('the route', route))
-  return async (given, outgoing) => {
-    const incoming = (given as FrameworkRequest).raw ?? (given as IncomingMessage)
-    const response = await route(toRequest(given as FrameworkRequest, incoming), given as Context)
-    const body = Buffer.from(await response.arrayBuffer())
-    if ('writeHead' in outgoing) sendToNode(outgoing as ServerResponse, response, body)
-    else await sendToFastify(outgoing as FastifyReply, response, body)
+
+  async function respond(given: FrameworkRequest): Promise<Response> {
+    const incoming = given.raw ?? (given as IncomingMessage)
+    const upload = { isAborted: false }
+    const request = requestOrRefusal(given, incoming, upload)
+    if ('status' in request) return request
+    try {
+      return await route(withWatchedParsers(request), given as Context)
+    } catch (error) {
+      if (upload.isAborted || isMalformedBody(error))
+        return problem(400, 'The body of the request cannot be parsed')
+      throw error
+    }
+  }
+
+  return async (given: FrameworkRequest, outgoing, next) => {
+    try {
+      await send(outgoing, await respond(given))
+    } catch (error) {
+      if (typeof next === 'function') return next(error)
+      // Fastify awaits this promise. So does NestJS, which passes the request of Fastify or of Express.
+      if (given.raw !== undefined || given.originalUrl !== undefined) throw error
+      consoleLog.error('a route failed', { error })
+      if ((outgoing as ServerResponse).headersSent) (outgoing as ServerResponse).destroy()
+      else await send(outgoing, problem(500, 'The request failed'))
+    }
   }
 }
 
-function toRequest({ body: parsed, originalUrl }: FrameworkRequest, incoming: IncomingMessage): Request {
+interface Upload {
+  isAborted: boolean
+}
+
+/** `Request` throws for the method TRACE, for an address that is malformed or has a login, and for some bytes in headers. */
+function requestOrRefusal(
+  given: FrameworkRequest,
+  incoming: IncomingMessage,
+  upload: Upload,
+): Request | Response {
+  try {
+    return lostBody(given, incoming) ?? toRequest(given, incoming, upload)
+  } catch {
+    return problem(400, 'The request cannot be parsed')
+  }
+}
+
+/** Refuses a request whose body other code has consumed. The client chooses the type of the body, so this must not throw. */
+function lostBody(
+  { body }: FrameworkRequest,
+  { method, headers, readableEnded }: IncomingMessage,
+): Response | undefined {
+  if (!readableEnded || method === 'GET' || method === 'HEAD') return undefined
+  if (headers['content-type']?.startsWith('multipart/'))
+    return problem(415, 'A parser has consumed the multipart body; remove it from this route')
+  const hasBody = Number(headers['content-length']) > 0 || 'transfer-encoding' in headers
+  if (hasBody && body === undefined)
+    return problem(
+      500,
+      'Middleware has read the body without setting request.body; mount this route before it',
+    )
+  return undefined
+}
+
+function toRequest(
+  { body: parsed, originalUrl }: FrameworkRequest,
+  incoming: IncomingMessage,
+  upload: Upload,
+): Request {
   const { method = 'GET' } = incoming
   const headers = new Headers()
   for (const [name, value = []] of Object.entries(incoming.headers)) {
@@ -55,14 +119,17 @@ function toRequest({ body: parsed, originalUrl }: FrameworkRequest, incoming: In
   const path = originalUrl ?? incoming.url ?? '/'
   const url = path.startsWith('/') ? base + path : new URL(path, base)
   if (method === 'GET' || method === 'HEAD') return new Request(url, { method, headers })
-  const body = incoming.readableEnded ? parsedBody(parsed, headers) : unreadBody(incoming)
+  const body = incoming.readableEnded ? parsedBody(parsed, headers) : unreadBody(incoming, upload)
   return new Request(url, { method, headers, body, duplex: 'half' })
 }
 
 /** Keeps the connection open if the route stops reading, so that the client still receives status 413. */
-async function* unreadBody(incoming: IncomingMessage): AsyncGenerator<Uint8Array> {
+async function* unreadBody(incoming: IncomingMessage, upload: Upload): AsyncGenerator<Uint8Array> {
   try {
     yield* incoming.iterator({ destroyOnReturn: false })
+  } catch (error) {
+    upload.isAborted = true
+    throw error
   } finally {
     incoming.resume()
   }
@@ -71,19 +138,18 @@ async function* unreadBody(incoming: IncomingMessage): AsyncGenerator<Uint8Array
 /** Encodes a body that a parser has consumed, and corrects the headers that describe it. */
 function parsedBody(parsed: unknown, headers: Headers): string | Uint8Array | null {
   const type = headers.get('content-type') ?? ''
-  checkArguments(
-    'toNodeHandler',
-    !type.startsWith('multipart/') || 'a parser has consumed the multipart body; remove it from this route',
-    parsed !== undefined ||
-      !(Number(headers.get('content-length')) > 0 || headers.has('transfer-encoding')) ||
-      'middleware has read the body without setting request.body; mount this route before it',
-  )
   headers.delete('content-length')
   headers.delete('content-encoding')
   if (parsed === undefined) return null
   if (parsed instanceof Uint8Array || (typeof parsed === 'string' && !/\bjson\b/.test(type))) return parsed
   headers.set('content-type', 'application/json')
   return JSON.stringify(parsed)
+}
+
+async function send(outgoing: object, response: Response): Promise<void> {
+  const body = Buffer.from(await response.arrayBuffer())
+  if ('writeHead' in outgoing) sendToNode(outgoing as ServerResponse, response, body)
+  else await sendToFastify(outgoing as FastifyReply, response, body)
 }
 
 function sendToNode(outgoing: ServerResponse, { status, headers }: Response, body: Buffer): void {
