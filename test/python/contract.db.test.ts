@@ -9,6 +9,7 @@ import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
 import * as v from 'valibot'
 import { beforeAll, describe, expect, it, onTestFinished } from 'vitest'
+import { z } from 'zod'
 import { createOutbox } from '#support/message-engines'
 import { fence } from '#support/on-store'
 import { freshPool } from '#support/postgres'
@@ -79,6 +80,31 @@ describe.each(storeKinds)('on %s', (kind) => {
     const id = await peer.commit('start_saga(db, "echo", input)', { input })
     await hf.worker([echo]).drain()
     expect(await echo.get(id as string).result()).toEqual(input)
+  })
+
+  it('refuses a taken id of a TypeScript job, until a cancellation frees it', async () => {
+    const hf = holdfast(url)
+    onTestFinished(() => hf.close())
+    const schema = z.object({ to: z.string().toLowerCase(), copies: z.number().default(1) })
+    const mail = hf.job('mail', () => {}, { schema })
+    const start = (id: string, to: string) =>
+      peer.commit('start_saga(db, "mail", {"to": to}, id=id, delay_ms=3_600_000)', { id, to })
+    const taken = { code: 'SAGA_ID_TAKEN' }
+
+    await mail.start(hf, { to: 'ann' }, { id: 'by TypeScript', delayMs: 3_600_000 })
+    await expect(start('by TypeScript', 'bob')).rejects.toMatchObject(taken)
+    await start('by TypeScript', 'ann')
+    await start('by Python', 'Ann')
+    await hf.worker([mail]).drain()
+    await start('by Python', 'Ann')
+    await expect(start('by Python', 'Bob')).rejects.toMatchObject(taken)
+    await hf.worker([mail]).drain()
+
+    await mail.get('by Python').cancel(hf)
+    await start('by Python', 'Bob')
+    await expect(start('by Python', 'Ann')).rejects.toMatchObject(taken)
+    await hf.worker([mail]).drain()
+    expect(await mail.get('by Python').state()).toBe('scheduled')
   })
 
   it('stores the same rows in the same partitions', async () => {

@@ -63,9 +63,7 @@ for id in map(str, range(${BACKLOG})): ${code}'\n`)
 
     await run(`${startServer}\n`)
     await until(() => isListening(ports[1] as number))
-    await eachOrder(
-      'client.submit([Step("shop", "reserve", "soup"), Step("shop", "charge", "visa", compensate=False)], id=id)',
-    )
+    await eachOrder('client.submit([Step("shop", "reserve", "soup"), Step("shop", "charge", "visa")], id=id)')
     await run(`${startShop}\n`)
     await eachOrder('client.result(id, wait_timeout_ms=3_600_000)')
 

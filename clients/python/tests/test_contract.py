@@ -4,7 +4,7 @@ import asyncio
 import threading
 import uuid
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 from functools import partial
 
 import psycopg2.extras
@@ -17,7 +17,7 @@ from sqlalchemy import orm
 from support import raises, until
 
 from holdfast_client import HoldfastError, StepRefusedError
-from holdfast_client._coroutines import settle
+from holdfast_client._coroutines import enter, settle
 
 ALL = SYNC + ASYNC
 SESSIONS = ["session", "async-session"]
@@ -272,6 +272,72 @@ async def test_refuses_to_end_the_transaction(lib):
     with raises("UNSUPPORTED", "commit"):
         await lib.run(work)
     assert lib.ids() == []
+
+
+@contract(POSTGRES, ["once", "event", "do"])
+async def test_postgres_refuses_a_commit_in_plain_sql(lib):
+    async def work(must_commit, db):
+        await lib.once(db, "inner", partial(lib.insert, db, 1))
+        if must_commit:
+            await lib.execute(db, "commit")
+        await lib.insert(db, 2)
+
+    with raises("UNSUPPORTED", "must not commit"):
+        await lib.run(partial(work, True))
+    assert lib.stack.counts("item", "holdfast_idempotency_record") == [0, 0]
+    await lib.run(partial(work, False))
+    assert lib.ids() == [1, 2]
+
+
+@contract([name for name in POSTGRES if name not in ("django", "asyncpg")], ["once"])
+async def test_refuses_a_commit_of_the_applications_own_connection(lib):
+    async def work(db):
+        await lib.insert(db, 1)
+        await settle(db.commit())
+
+    async with AsyncExitStack() as stack:
+        db = await enter(stack, lib.connect(), lib.is_async)
+        with raises("UNSUPPORTED", "must not commit"):
+            await lib.once(db, "1", partial(work, db))
+    assert lib.stack.counts("item", "holdfast_idempotency_record") == [0, 0]
+
+
+@contract(ASYNC, ["once"])
+async def test_a_task_of_failed_work_can_take_the_same_connection_from_the_pool(lib):
+    has_ended, tasks = asyncio.Event(), []
+
+    async def record(old):
+        await has_ended.wait()
+        with pytest.raises(Exception, match="(?i)has failed|released|closed"):
+            await lib.insert(old, 9)
+        async with lib.transaction() as db:
+            await lib.once(db, "declined", partial(lib.insert, db, 1))
+
+    async def pay(db):
+        tasks.append(asyncio.create_task(record(db)))
+        raise KeyError
+
+    with pytest.raises(KeyError):
+        await lib.run(pay)
+    has_ended.set()
+    await tasks[0]
+    assert lib.ids() == [1]
+
+
+@contract(["session", "core"], ["event"])
+async def test_sqlalchemy_inspects_a_lent_connection(lib):
+    async def work(db):
+        connection = db.connection() if lib.name == "session" else db
+        await lib.execute(db, "create temporary table draft (id integer) on commit drop")
+        inspectors.append(sqlalchemy.inspect(connection))
+        assert inspectors[0].has_table("draft")
+        assert "n" in sqlalchemy.Table("item", sqlalchemy.MetaData(), autoload_with=connection).columns
+        (tables := sqlalchemy.MetaData()).reflect(connection)
+        assert "item" in tables.tables
+
+    inspectors = []
+    await lib.run(work)
+    await refuses_all([inspectors[0].get_view_names])
 
 
 @contract(["django", *SESSIONS])

@@ -1,12 +1,16 @@
 """`once` and `start_saga` in the transaction of each library. test/python compares them with TypeScript."""
 
 import asyncio
+import unittest
+import uuid
 from contextlib import suppress
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 
 import asyncpg
 import pytest
+from django.db import connections, transaction
+from django.test import TestCase
 from support import concurrently, on, raises
 
 from holdfast_client import Step, aio, once, publish, start_saga, submit
@@ -68,3 +72,48 @@ def test_works_with_asyncio(stack):
         return [(id,) for id in ids]
 
     assert asyncio.run(main()) == stack.sql("select request_id from holdfast_saga_request")
+
+
+def test_refuses_a_taken_id_before_the_commit(stack):
+    def pay(db, card):
+        return submit(db, [Step("shop", "charge", card)], id="order-1")
+
+    with stack.transaction() as db:
+        pay(db, {"number": 1, "year": 2020})
+    with stack.transaction() as db:
+        with raises("SAGA_ID_TAKEN", "another input"):
+            pay(db, {"number": 2, "year": 2030})
+        with raises("SAGA_ID_TAKEN", "name"):
+            start_saga(db, "mail", id="order-1")
+        pay(db, {"year": 2020, "number": 1})
+    assert stack.sql("select count(*) from holdfast_saga_request where input like '%2030%'") == [(0,)]
+
+
+def test_gives_an_id_to_one_of_several_concurrent_inputs(stack):
+    results = concurrently(stack, lambda db: start_saga(db, "mail", uuid.uuid4(), id="one"))
+    assert results == ["SAGA_ID_TAKEN"] * 3 + ["one"]
+
+
+@on("plain-sqlite3")
+def test_accepts_a_uuid_as_a_key_or_an_id(stack):
+    id = uuid.uuid4()
+    with stack.transaction() as db:
+        assert [once(db, key, lambda n=n: n, scope=key) for n, key in enumerate([id, str(id)])] == [0, 0]
+        submit(db, [Step("a", "b")], id=id)
+        assert start_saga(db, "mail", id=(other := uuid.uuid4())) == str(other)
+    assert stack.sql("select id from holdfast_saga_request order by number") == [(str(id),), (str(other),)]
+
+
+@on("django")
+def test_a_django_test_case_hides_no_missing_atomic(stack):
+    class Case(TestCase):
+        databases = {stack.driver}
+
+        def runTest(self):
+            with raises("UNSUPPORTED", "atomic"):
+                publish(connections[stack.driver], "t", "e", 1, key="k")
+            with transaction.atomic(stack.driver):
+                publish(connections[stack.driver], "t", "e", 1, key="k")
+
+    result = unittest.TestSuite([Case()]).run(unittest.TestResult())
+    assert (result.testsRun, result.errors, result.failures) == (1, [], [])

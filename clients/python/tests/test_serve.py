@@ -6,6 +6,7 @@ import socket
 import sqlite3
 import subprocess
 import threading
+import uuid
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -240,6 +241,38 @@ def test_runs_a_transaction_if_and_only_if_its_start_commits(shop, database):
     assert shop.seen(f"committed {database}") == ["thrift do"]
     with raises("SAGA_NOT_FOUND"):
         shop.client.read_saga(f"rolled back {database}")
+
+
+@pytest.mark.parametrize("database", ["file", "other"])
+def test_refuses_a_second_card_under_the_id_of_a_transaction_that_has_ended(shop, database):
+    def pay(card):
+        with shop.connect(getattr(shop, database)) as db, db:
+            submit(db, [Step("http", "step", card)], id=id, publish_to="ends")
+
+    id = uuid.uuid4()
+    pay("refuse")
+    assert shop.end_of(str(id))[0] == shop.client.read_saga(id).state == "failed"
+    with raises("SAGA_ID_TAKEN"):
+        pay("another card")
+    pay("refuse")
+    until(lambda: shop.sql("select count(*) from holdfast_saga_request") == [(0,)])
+
+    purge = [*CLI, "sagas", "purge", str(id), "--store", f"sqlite:{shop.file}"]
+    subprocess.run(purge, check=True, capture_output=True)
+    if database == "other":  # it does not see the store's cleanup, and remembers the id for as long
+        with shop.connect(shop.other) as db, db:
+            db.execute("update holdfast_idempotency_record set recorded_at_ms = 0")
+    pay("another card")
+    assert shop.client.result(id, wait_timeout_ms=100_000) == ["another card"]
+
+
+def test_refuses_an_id_that_a_client_has_used_for_other_steps(shop):
+    shop.run("by client", Step("http", "step", {"a": 1, "b": 2}))
+    with shop.connect() as db, db:
+        for _ in range(2):
+            with raises("SAGA_ID_TAKEN"):
+                submit(db, [Step("http", "step", {"a": 1})], id="by client")
+        submit(db, [Step("http", "step", {"b": 2, "a": 1})], id="by client")
 
 
 def test_publishes_the_end_of_transactions_that_were_submitted_while_the_server_was_down(shop):

@@ -22,11 +22,13 @@ from thriftpy2.transport import TBufferedTransportFactory, TFramedTransportFacto
 from holdfast_client import (
     Event,
     HoldfastError,
+    InvalidArgumentError,
     Service,
     StepCall,
     StepContext,
     StepPhase,
     StepRefusedError,
+    UnavailableError,
     aio,
     check_fence,
     once,
@@ -199,11 +201,12 @@ def test_blames_a_handler_that_loses_its_connection_three_times_in_a_row(stack):
     assert caught.value.code == "STEP_FAILED"
 
 
-@on("plain", "session")
+@on("plain-sqlite3", "session-sqlite3")
 def test_does_not_let_a_retry_confirm_a_handler_that_has_committed_by_itself(stack):
-    with pytest.raises(IDL.Failed) as caught:
-        call(stack.service(do=lambda db, *_: stack.execute(db, "commit")))
-    assert caught.value.code == "TRANSACTION_ENDED"
+    for _ in range(2):
+        with pytest.raises(IDL.Failed) as caught:
+            call(stack.service(do=lambda db, *_: stack.execute(db, "commit")))
+        assert caught.value.code == "TRANSACTION_ENDED"
 
 
 @on("plain-psycopg2")
@@ -336,3 +339,43 @@ def test_a_stale_holder_cannot_commit_by_catching_the_error(stack):
             with suppress(HoldfastError):
                 check_fence(db, SimpleNamespace(name="r", token=token, holder="h"))
     assert stack.sql("select id from item") == [(2,)]
+
+
+@pytest.mark.parametrize("kind", [Service, aio.Service])
+def test_an_external_step_needs_no_database_and_its_compensation_gets_its_key(kind):
+    def run(phase):
+        outcome = service.run_step("charge", StepCall("s", "a", phase, 1), "visa")
+        return (asyncio.run(outcome) if kind is aio.Service else outcome).result
+
+    service = kind("payments", None, token=None)
+    charge = service.external_step("charge")(lambda card, context: [card, context.idempotency_key])
+    with raises("HANDLER_MISSING"):
+        run("compensate")
+    charge.compensate(lambda _, context: [context.idempotency_key, context.step_idempotency_key])
+    own_key, step_key = run("compensate")
+    assert run("do") == run("do") == ["visa", step_key] and own_key != step_key
+    for decorate in (lambda: service.step("a"), lambda: service.tcc("a"), lambda: service.on("t", "e")):
+        with raises("CONFIG_INVALID", "connect"):
+            decorate()(print)
+
+
+@pytest.mark.parametrize(
+    ("error", "answer"),
+    [
+        (StepRefusedError("declined"), IDL.Refused),
+        (ConnectionError(), IDL.Failed),
+        (UnavailableError("the provider is down"), IDL.Unavailable),
+        (InvalidArgumentError("after the charge", code="STEP_INVALID"), IDL.Failed),
+    ],
+)
+def test_only_its_own_refusal_shows_that_an_external_step_had_no_effect(error, answer):
+    def charge(*_):
+        raise error
+
+    inner, outer = Service("inner", None, token=None), Service("outer", None, token=None)
+    inner.external_step("a")(charge)
+    outer.external_step("a")(lambda *_: inner.run_step("a", StepCall("s", "a", "do", 1)))
+    with pytest.raises(answer):
+        call(inner)
+    with pytest.raises(IDL.Failed if answer is IDL.Refused else answer):
+        call(outer)

@@ -39,8 +39,12 @@ def test_calls_a_multiplexed_processor(stack, tmp_path):
     with closing(Served(tmp_path, services=services)) as server:
         assert run(server, "named", publish_to="ends") == ["paid"]
         assert until(lambda: events) == ["named"]
-        with pytest.raises(SagaFailedError, match="service=NAME"):
-            run(server, "unnamed")
+        with server.client() as client:
+            client.submit([Step("unnamed", "a", compensate=False, retry={"max_attempts": 1})], id="unnamed")
+            until(lambda: "unnamed" in server.log.read_text())
+            assert "is multiplexed" in server.log.read_text()
+            assert "client_timeout" not in server.log.read_text()
+            assert client.read_saga("unnamed").state != "failed"
 
 
 @on("plain-psycopg2")

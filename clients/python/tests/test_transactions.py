@@ -14,6 +14,7 @@ from django.utils.connection import ConnectionProxy
 from sqlalchemy import Column, Integer, orm
 from support import concurrently, on, raises
 
+import holdfast_client
 from holdfast_client import (
     Event,
     HoldfastError,
@@ -114,11 +115,81 @@ def test_work_that_hides_a_failed_statement_is_not_reported_as_done(stack):
 
 
 @on("plain", "session", "core")
-@pytest.mark.parametrize("end", ["commit", "rollback"])
-def test_reports_work_that_ends_the_transaction(stack, end):
-    with stack.connect() as connection, raises("TRANSACTION_STATE") as caught:
-        once(connection, lambda _: getattr(connection, end)())
-    assert caught.value.outcome == "unknown"
+def test_reports_work_that_rolls_the_transaction_back(stack):
+    with stack.connect() as connection:
+        with raises("TRANSACTION_STATE") as caught:
+            once(connection, lambda _: (connection.rollback(), stack.insert(connection, 1)))
+        connection.commit()
+    assert (caught.value.outcome, stack.counts(*TABLES)) == ("unknown", [0, 0, 0, 0])
+
+
+def wrapping(stack, place, work):
+    """Returns a function that runs `work` on the application's own connection, not on a lent one."""
+
+    def request():
+        with stack.connect() as db:
+            if place == "step":
+                service = Service("test", lambda: nullcontext(db), token=None)
+                service.step("a")(lambda *_: work(db))
+                return service.run_step("a", DO)
+            if place == "handler":
+                once(db, lambda _: work(db))
+            else:
+                holdfast_client.once(db, "k", lambda: work(db))
+            db.commit()
+
+    return request
+
+
+@on("session", "core")
+@pytest.mark.parametrize("place", ["once", "handler", "step"])
+def test_refuses_a_commit_through_sqlalchemy(stack, place):
+    def transfer(db):
+        stack.insert(db, 1)
+        if ends:
+            ends.pop()(db)
+        stack.insert(db, 2)
+
+    def in_savepoint(db):
+        with db.begin_nested():
+            db.commit()
+
+    ends = [lambda db: db.commit(), in_savepoint]
+    if stack.layer == "session":
+        ends += [lambda db: orm.scoped_session(lambda: db).commit(), lambda db: db.connection().commit()]
+    while ends:
+        with raises("UNSUPPORTED", "must not commit"):
+            wrapping(stack, place, transfer)()
+        assert stack.counts(*TABLES) == [0, 0, 0, 0]
+    wrapping(stack, place, transfer)()
+    assert stack.counts("item") == [2]
+
+
+@on("session")
+def test_a_session_stays_usable_after_a_refused_commit(stack):
+    with stack.transaction() as session:
+        session.add(Item(id=1))
+        with raises("UNSUPPORTED"):
+            once(session, lambda _: (session.add(Item(id=2)), session.commit()))
+    assert (stack.sql("select id from item"), stack.counts("holdfast_idempotency_record")) == ([(1,)], [0])
+
+
+@on("plain-sqlite3")
+@pytest.mark.parametrize("place", ["once", "handler", "step"])
+def test_work_that_sqlite_has_half_committed_never_counts_as_finished(stack, place):
+    def transfer(db):
+        stack.insert(db, 1)
+        db.commit()
+        stack.insert(db, 2)
+
+    for _ in range(2):
+        with raises("TRANSACTION_STATE", "partly committed") as caught:
+            wrapping(stack, place, transfer)()
+        assert caught.value.outcome == "unknown"
+    if place == "step":
+        with raises("TRANSACTION_STATE", "partly committed"):
+            stack.service(do=print, compensate=print).run_step("a", StepCall("saga", "step", "compensate", 1))
+    assert stack.counts("item") == [1]
 
 
 def test_concurrent_duplicates_run_once(stack):

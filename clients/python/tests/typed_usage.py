@@ -14,6 +14,7 @@ from sqlalchemy.orm import Session, sessionmaker
 
 from holdfast_client import (
     Event,
+    ExternalContext,
     SagaFailedError,
     Service,
     StepContext,
@@ -40,6 +41,16 @@ def reserve(session: Session, input: Any, context: StepContext) -> int:
 
 @reserve.compensate
 def release(session: Session, input: Any, context: StepContext) -> None: ...
+
+
+@service.external_step("charge")
+def charge(input: Any, context: ExternalContext) -> str:
+    return context.idempotency_key
+
+
+@charge.compensate
+def void(input: Any, context: ExternalContext) -> str:
+    return context.step_idempotency_key
 
 
 @async_service.on("orders", "placed")
@@ -105,3 +116,4 @@ async def wrong(session: Session, async_session: AsyncSession) -> None:
     async_client.lock("a")(locked)  # type: ignore[arg-type]
     plain_service.step("a")(release)  # type: ignore[arg-type]
     async_service.step("a")(release)  # type: ignore[arg-type]
+    service.external_step("a")(release)  # type: ignore[arg-type]

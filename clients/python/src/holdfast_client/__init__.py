@@ -1,7 +1,7 @@
 """Holdfast's guarantees in the database transaction of a Python service. `aio` has the asynchronous API."""
 
 from . import _fence, _inbox, _migrate, _once, _outbox, _starts
-from ._barrier import StepCall, StepContext, StepOutcome, StepPhase
+from ._barrier import ExternalContext, StepCall, StepContext, StepOutcome, StepPhase
 from ._connect import blocking
 from ._http import Service
 from ._inbox import Event
@@ -49,6 +49,7 @@ __all__ = [
     "Connection",
     "DataErasedError",
     "Event",
+    "ExternalContext",
     "HandlerMissingError",
     "HoldfastError",
     "IdempotencyKeyReusedError",

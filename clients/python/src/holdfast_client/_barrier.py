@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 from typing import Any, Literal
 
 from ._checks import check, is_count, is_name, is_one_of
+from ._commits import UNFINISHED, unfinished
 from ._database import Database
 from ._driver_errors import store_error
 from ._json import encode_json
@@ -55,19 +56,29 @@ class StepCall:
 
 
 @dataclass(frozen=True)
-class StepContext(StepCall):
-    """The context that a step's callback receives.
+class ExternalContext(StepCall):
+    """The context of an external step and its compensation. No result is stored, so it has no `forward`."""
+
+    @property
+    def idempotency_key(self) -> str:
+        """A UUID for a call to another system. All attempts share it, and each phase has its own."""
+        return key_of("\n".join([self.saga, self.step, "do" if self.phase == "try" else self.phase]))
+
+    @property
+    def step_idempotency_key(self) -> str:
+        """The `idempotency_key` that the step itself has received. A compensation voids this key."""
+        return key_of("\n".join([self.saga, self.step, "do"]))
+
+
+@dataclass(frozen=True)
+class StepContext(ExternalContext):
+    """The context of a step with a database.
 
     In the phases `compensate`, `confirm` and `cancel`, `forward` holds the result of the earlier `do` or
     `try`.
     """
 
     forward: Any = None
-
-    @property
-    def idempotency_key(self) -> str:
-        """A UUID for a call to another system. All attempts share it, and each phase has its own."""
-        return key_of("\n".join([self.saga, self.step, "do" if self.phase == "try" else self.phase]))
 
 
 @dataclass(frozen=True)
@@ -94,8 +105,10 @@ class Barrier:
     async def run(self, call: StepCall, work: Callable[[StepContext], object]) -> StepOutcome:
         """Runs `work` in the open transaction, unless the call ran before."""
         async with self._db.savepoint():  # its end fails if the work has ended or broken the transaction
-            verdict = await self._enter(call)
+            verdict = await self._enter(call, None if self._db.is_postgres else UNFINISHED)
             if isinstance(verdict, StepOutcome):
+                if verdict.kind == "nothing":
+                    await self._store_result(call, None)
                 return verdict
             result = await self._db.run_work(lambda: work(verdict))
             return StepOutcome("done", await self._store_result(call, result))
@@ -108,12 +121,12 @@ class Barrier:
         verdict = await self._enter(call, _encode_refusal(refusal))
         return verdict if isinstance(verdict, StepOutcome) else None
 
-    async def _enter(self, call: StepCall, refusal: str | None = None) -> StepContext | StepOutcome:
-        """Records the call. Returns a context if the work must run."""
+    async def _enter(self, call: StepCall, result: str | None) -> StepContext | StepOutcome:
+        """Records the call with `result`. Returns a context if the work must run."""
         rows: dict[str, str | None] = {"": None}
         if call.phase in ("compensate", "cancel"):
             rows[_key_of(call, _FORWARD[call.phase])] = _COMPENSATED
-        rows[_key_of(call, call.phase)] = refusal
+        rows[_key_of(call, call.phase)] = result
         written = await self._pass_gate(call, rows)
         if "" not in written:
             raise await self._stale(call)
@@ -159,12 +172,16 @@ class Barrier:
 
     async def _store_result(self, call: StepCall, result: object) -> Any:
         """Stores the result and returns it decoded from JSON, so that duplicates receive the same value."""
-        if result is None:
+        if result is None and self._db.is_postgres:
             return None
-        stored = encode_json(f"result of {_name_of(call)}", result, _RESULT_LIMIT_BYTES)
+        stored = None if result is None else encode_result(call, result)
         text = f"update {self._table} set result = ? where scope = ? and id = ? and phase = ?"
         await self._db.run(text, stored, self._scope, call.saga, _key_of(call, call.phase))
-        return json.loads(stored)
+        return json.loads(stored or "null")
+
+
+def encode_result(call: StepCall, result: object) -> str:
+    return encode_json(f"result of {_name_of(call)}", result, _RESULT_LIMIT_BYTES)
 
 
 def participant_scope(name: str) -> str:
@@ -177,6 +194,8 @@ def _decide(call: StepCall, is_first: bool, found: Mapping[str, str | None]) -> 
     forward = found.get(_FORWARD[phase]) or "null"
     if not is_first and phase not in found:  # the row was pruned between the insert and the read
         raise store_error("SERIALIZATION_FAILURE")
+    if any(result == UNFINISHED for other, result in found.items() if other != phase or not is_first):
+        raise unfinished(_name_of(call))
     if _ERASED in found.values():
         raise error_of("DATA_ERASED", f"{_name_of(call)}: the step has run, and its result was erased")
     if phase in ("do", "try", "confirm"):

@@ -11,11 +11,13 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Literal, NamedTuple, TypeVar
+from uuid import UUID
 
-from ._checks import TEN_YEARS_MS, check, is_count, is_name
+from ._checks import TEN_YEARS_MS, as_text, check, is_count, is_name
 from ._connections import Connections
 from ._coroutines import sleep
 from ._json import encode_payload, payload_invalid
+from ._start_ids import DECLARED
 from ._starts import INPUT_LIMIT_BYTES, Step, Tcc, declare
 from ._types import Payload
 from .errors import SagaFailedError, SagaPendingError, SagaStuckError, UnavailableError
@@ -69,7 +71,7 @@ class Calls:
         self,
         steps: Sequence[Step | Tcc],
         *,
-        id: str,
+        id: str | UUID,
         timeout_ms: int | None = None,
         publish_to: str | None = None,
     ) -> None:
@@ -78,13 +80,13 @@ class Calls:
         Repeating it with the same `id` is harmless. Raises SagaIdTakenError if that id has other steps.
         The options are those of `holdfast_client.submit`, which starts it together with your own writes.
         """
-        await self.start_saga("transaction", declare(steps, publish_to), id=id, timeout_ms=timeout_ms)
+        await self.start_saga(DECLARED, declare(steps, publish_to), id=id, timeout_ms=timeout_ms)
 
     async def run(
         self,
         steps: Sequence[Step | Tcc],
         *,
-        id: str,
+        id: str | UUID,
         timeout_ms: int | None = None,
         publish_to: str | None = None,
         wait_timeout_ms: int = _WAIT_MS,
@@ -98,7 +100,7 @@ class Calls:
         results: list[Any] = await self.result(id, wait_timeout_ms=ms_until(deadline))
         return results
 
-    async def result(self, id: str, *, wait_timeout_ms: int = _WAIT_MS) -> Any:
+    async def result(self, id: str | UUID, *, wait_timeout_ms: int = _WAIT_MS) -> Any:
         """Waits for a saga to end, and returns its output.
 
         Raises SagaFailedError after it has compensated, SagaStuckError, or SagaNotFoundError. Raises
@@ -131,12 +133,13 @@ class Calls:
             await self._pause(0.25, deadline)  # a crowded server answers without waiting
 
     async def start_saga(
-        self, name: str, input: Payload = None, *, id: str | None = None, timeout_ms: int | None = None
+        self, name: str, input: Payload = None, *, id: str | UUID | None = None, timeout_ms: int | None = None
     ) -> str:
         """Starts a saga that a TypeScript process offers with `serveThrift`, and returns the saga's id.
 
         The call is idempotent by `id`. Omit `id` if and only if the saga has `debounce`.
         """
+        id = None if id is None else as_text(id)
         check(
             "start_saga",
             is_name("name", name, 150),
@@ -146,8 +149,9 @@ class Calls:
         text = encode_payload("input", input, INPUT_LIMIT_BYTES)
         return str(await self.call("startSaga", name=name, id=id, inputJson=text, timeoutMs=timeout_ms))
 
-    async def read_saga(self, id: str, *, wait_timeout_ms: int = 0) -> Saga:
+    async def read_saga(self, id: str | UUID, *, wait_timeout_ms: int = 0) -> Saga:
         """Returns the state of a saga. First waits up to `wait_timeout_ms` for it to end or become stuck."""
+        id = as_text(id)
         check(
             "read_saga",
             is_name("id", id, 500),
@@ -158,9 +162,10 @@ class Calls:
         return Saga(saga.id, saga.name, saga.state, output, saga.message, saga.step, saga.reason, details)
 
     async def signal_saga(
-        self, id: str, name: str, payload: Payload = None, *, signal_id: str | None = None
+        self, id: str | UUID, name: str, payload: Payload = None, *, signal_id: str | UUID | None = None
     ) -> bool:
         """Sends a signal, at most once for each `signal_id`. Returns False if the saga has ended."""
+        id, signal_id = as_text(id), None if signal_id is None else as_text(signal_id)
         check(
             "signal_saga",
             is_name("id", id, 500),
@@ -170,11 +175,12 @@ class Calls:
         text = encode_payload("payload", payload, INPUT_LIMIT_BYTES)
         return bool(await self.call("signalSaga", id=id, name=name, signalId=signal_id, payloadJson=text))
 
-    async def cancel(self, id: str) -> bool:
+    async def cancel(self, id: str | UUID) -> bool:
         """Asks a transaction or a saga to stop and compensate. Returns False if it is too late.
 
         `result` tells how it has ended. Raises SagaNotFoundError.
         """
+        id = as_text(id)
         check("cancel", is_name("id", id, 500))
         return bool(await self.call("cancelSaga", id=id))
 

@@ -6,6 +6,7 @@ import math
 import re
 from collections.abc import Collection
 from datetime import datetime, timezone
+from uuid import UUID
 
 from .errors import InvalidArgumentError
 
@@ -83,3 +84,8 @@ def plain(text: str) -> str:
     String formatting and some drivers would otherwise use the member's name.
     """
     return str.__str__(text)
+
+
+def as_text(name: str | UUID) -> str:
+    """Accepts a UUID as an id or a key. Any other value is left to `is_name`."""
+    return str(name) if isinstance(name, UUID) else name

@@ -11,6 +11,7 @@ from itertools import count
 from typing import Any
 
 from ._checks import check, is_name, plain
+from ._commits import ended_by_work, tripwire
 from ._coroutines import finish
 from ._driver_errors import code_of, store_error
 from ._loan import Loan
@@ -75,25 +76,31 @@ class Database(ABC):
             )
 
     async def run_work(self, work: Callable[[], object]) -> Any:
-        """Calls the application's function. Afterwards, none of its statements is in flight."""
+        """Calls the application's function in a savepoint. Afterwards, none of its statements is in flight."""
         self.has_run_work = has_failed = True
         try:
             result = await finish(work(), self.is_async)
             has_failed = False
-            return result
         finally:
             await self.guard.work_ended(has_failed)
+        self._refuse_aborted()
+        return result
 
     @asynccontextmanager
     async def savepoint(self) -> AsyncIterator[None]:
-        """Rolls back all writes of the block if it raises."""
+        """Rolls back all writes of the block if it raises. The block must not commit; see `_commits`."""
         turn = self.guard if isinstance(self.guard, Turn) else None
         if turn is not None:
             turn.begin_savepoint()
             await self._watch(turn)
         try:
-            async with self._savepoint():
-                yield
+            with tripwire() as (arm, disarm):
+                async with self._savepoint():
+                    if self.is_postgres:
+                        await self.run(arm)
+                    yield
+                    if self.is_postgres:
+                        await self.run(disarm)  # fails if the work has caught an SQL error
         except BaseException as error:
             if turn is None or not turn.has_bystanders:
                 raise
@@ -113,6 +120,10 @@ class Database(ABC):
         """Makes an asynchronous library report its statements."""
         return
 
+    def _refuse_aborted(self) -> None:
+        """Raises TRANSACTION_ABORTED if an ORM has given up the transaction or the savepoint."""
+        return
+
     @asynccontextmanager
     async def _savepoint(self) -> AsyncIterator[None]:
         name = f"holdfast_{uuid.uuid4().hex}"
@@ -127,7 +138,7 @@ class Database(ABC):
             except HoldfastError as failure:
                 await self._roll_back_quietly()  # the caller must not be able to commit partial writes
                 if failure.code == "TRANSACTION_STATE":
-                    raise ended_by_work() from error
+                    raise ended_by_work(error) from error
                 if failure.code != "STORE_UNAVAILABLE":
                     message = "could not roll back to the savepoint, so the whole transaction was rolled back"
                     raise TransactionStateError(message, code="TRANSACTION_ABORTED") from error
@@ -207,8 +218,3 @@ def translated() -> Iterator[None]:
         if code is None:
             raise
         raise store_error(code) from error
-
-
-def ended_by_work() -> HoldfastError:
-    message = "the work must not commit or roll back; the transaction has ended and may be partly committed"
-    return TransactionStateError(message, outcome="unknown")

@@ -6,6 +6,7 @@ The database's own message can contain row values, so it appears only in the err
 from __future__ import annotations
 
 import json
+from collections.abc import Iterator
 from importlib.resources import files
 
 from .errors import HoldfastError, error_of
@@ -13,6 +14,7 @@ from .errors import HoldfastError, error_of
 RULES = json.loads(files(__package__).joinpath("errors.json").read_text("utf-8"))
 """The build generates this file from the tables of TypeScript."""
 
+_CAUSES_MAX = 8
 _MESSAGES = {
     "SERIALIZATION_FAILURE": "a concurrent transaction changed the same data; retry the transaction",
     "DEADLOCK": "deadlock with another transaction; retry the transaction",
@@ -28,8 +30,9 @@ _MESSAGES = {
 }
 
 # The key is a SQLSTATE or a two-character SQLSTATE class. TypeScript learns in another way that a
-# transaction has ended, but here a savepoint fails.
-_POSTGRES: dict[str, str] = {**RULES["postgres"], **dict.fromkeys(["25P01", "3B001"], "TRANSACTION_STATE")}
+# transaction has ended, but here a savepoint or a cursor is missing.
+_ENDED = dict.fromkeys(["25P01", "34000", "3B001"], "TRANSACTION_STATE")
+_POSTGRES: dict[str, str] = {**RULES["postgres"], **_ENDED}
 
 # Matches the start of the message, because sqlite3 does not expose result codes before Python 3.11.
 _SQLITE = {
@@ -79,3 +82,10 @@ def sqlstate_of(error: BaseException) -> str | None:
 
 def is_retriable(error: BaseException) -> bool:
     return code_of(error) in ("SERIALIZATION_FAILURE", "DEADLOCK", "STORE_BUSY")
+
+
+def causes_of(error: BaseException | None) -> Iterator[BaseException]:
+    for _ in range(_CAUSES_MAX):
+        if error is not None:
+            yield error
+            error = error.__cause__ or error.__context__

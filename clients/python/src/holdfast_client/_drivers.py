@@ -127,6 +127,7 @@ class Asyncpg(Database):
 
     async def _watch(self, turn: Turn) -> None:
         watch_asyncpg(self.identity)
+        turn.is_returned = lambda: self.identity is None  # the pool detaches its proxy
 
     async def address(self) -> object:
         """asyncpg does not tell its database, so each connection counts as another one."""

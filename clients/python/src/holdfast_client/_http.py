@@ -103,13 +103,13 @@ class Service(_HttpService[Db, object]):
     or one of a list during a rotation. With None, everyone who reaches the port can call. The service
     remembers calls for `retention_ms`, which must outlast the longest saga. Keep `name` stable, because it
     identifies these records. PostgreSQL ends a transaction that sends no statement for `idle_timeout_ms`, so
-    that a frozen process cannot keep its locks.
+    that a frozen process cannot keep its locks. With only external steps, `connect` can be None.
     """
 
     def __init__(
         self,
         name: str,
-        connect: Callable[[], AbstractContextManager[Db]],
+        connect: Callable[[], AbstractContextManager[Db]] | None,
         *,
         token: str | Sequence[str] | None,
         schema: str = DEFAULT_SCHEMA,
@@ -148,7 +148,7 @@ class AsyncService(_HttpService[Db, Awaitable[object]]):
     def __init__(
         self,
         name: str,
-        connect: Callable[[], AbstractAsyncContextManager[Db]],
+        connect: Callable[[], AbstractAsyncContextManager[Db]] | None,
         *,
         token: str | Sequence[str] | None,
         schema: str = DEFAULT_SCHEMA,

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from ._checks import TEN_YEARS_MS, check, invalid, is_count, is_name
+from ._commits import UNFINISHED, unfinished
 from ._database import DEFAULT_SCHEMA, Database
 from ._keys import key_of
 from ._migrate import begin_write, check_version
@@ -74,21 +75,25 @@ async def handle(
     check("handle", isinstance(event, Event) or "event must be an Event")
     check("handle", is_name("id", event.id, 400), is_name("topic", event.topic, 160))
     check("handle", is_count("retention_ms", retention_ms, 1_000, TEN_YEARS_MS))
-    scope = consumer_scope(consumer)
+    record = (consumer_scope(consumer), event.id, event.topic)
+    table, where = db.table(schema, "idempotency_record"), "where scope = ? and id = ? and phase = ?"
+    mark = None if db.is_postgres else UNFINISHED
     await begin_write(db, "handle", schema)
     async with db.savepoint():
         # A concurrent duplicate blocks on the primary key until this transaction ends.
         is_new = await db.run(
-            f"insert into {db.table(schema, 'idempotency_record')}"
-            " (scope, id, phase, epoch, recorded_at_ms, retention_ms)"
-            f" values (?, ?, ?, 0, {db.now_ms}, ?) on conflict (scope, id, phase) do nothing returning id",
-            scope,
-            event.id,
-            event.topic,
-            retention_ms,
+            f"insert into {table} (scope, id, phase, epoch, result, recorded_at_ms, retention_ms)"
+            f" values (?, ?, ?, 0, ?, {db.now_ms}, ?) on conflict (scope, id, phase) do nothing returning id",
+            *(*record, mark, retention_ms),
         )
         if is_new:
             await db.run_work(lambda: work(replace(event, consumer=consumer)))
+            if mark is not None:
+                await db.run(f"update {table} set result = null {where}", *record)
+        elif mark is not None and await db.run(
+            f"select 1 from {table} {where} and result = ?", *record, mark
+        ):
+            raise unfinished("the handler of this event")
     return bool(is_new)
 
 

@@ -19,6 +19,7 @@ import inspect
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from functools import cache
+from importlib import import_module
 from types import AsyncGeneratorType, GeneratorType
 from typing import Any, Literal
 
@@ -202,7 +203,18 @@ def _class_for(kind: Any) -> type:
     mixins = {"__enter__": _Block, "__aenter__": _AsyncBlock, "__await__": _Awaitable}
     bases = [mixin for name, mixin in mixins.items() if hasattr(kind, name)]
     methods = {name: forward(name) for name in _PROTOCOLS if hasattr(kind, name)}
-    return type(kind.__name__, (*bases, _StandIn), methods)
+    stand_in_class = type(kind.__name__, (*bases, _StandIn), methods)
+    if any(base.__module__.startswith("sqlalchemy.") for base in kind.__mro__):
+        _make_inspectable(stand_in_class, kind)
+    return stand_in_class
+
+
+def _make_inspectable(stand_in_class: type, kind: type) -> None:
+    """`sqlalchemy.inspect` looks up the real class of its argument, in a registry without a public name."""
+    registry = getattr(import_module("sqlalchemy.inspection"), "_registrars", {})
+    inspector = next((registry[base] for base in kind.__mro__ if base in registry), None)
+    if inspector is not None:
+        registry[stand_in_class] = inspector
 
 
 def _can_send(value: object) -> bool:

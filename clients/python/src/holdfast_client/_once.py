@@ -8,8 +8,10 @@ import json
 from collections.abc import Awaitable, Callable
 from decimal import Decimal
 from typing import Any
+from uuid import UUID
 
-from ._checks import TEN_YEARS_MS, check, is_count, is_name
+from ._checks import TEN_YEARS_MS, as_text, check, is_count, is_name
+from ._commits import unfinished
 from ._database import DEFAULT_SCHEMA, Database
 from ._driver_errors import store_error
 from ._json import encode_json
@@ -29,10 +31,10 @@ _ALL_CALLERS: Any = object()
 async def once(
     db: Database,
     /,
-    idempotency_key: str,
+    idempotency_key: str | UUID,
     work: Callable[[], Json | Awaitable[Json]],
     *,
-    scope: str = _ALL_CALLERS,
+    scope: str | UUID = _ALL_CALLERS,
     input: Json = None,
     retention_ms: int = _RETENTION_MS,
     schema: str = DEFAULT_SCHEMA,
@@ -45,7 +47,9 @@ async def once(
 
     Raises IdempotencyKeyReusedError if the key was used with another `input`, and InvalidArgumentError if
     the input or the result is not JSON, or if a step or a handler uses the key for a second write.
+    Raises UnsupportedError if `work` commits.
     """
+    idempotency_key, scope = as_text(idempotency_key), as_text(scope)
     check(
         "once",
         is_name("idempotency_key", idempotency_key, 400),
@@ -53,7 +57,7 @@ async def once(
         scope is _ALL_CALLERS or is_name("scope", scope, 160),
         is_count("retention_ms", retention_ms, 1_000, TEN_YEARS_MS),
     )
-    digest = _hash_of(input)
+    digest = hash_of(input)
     record = ("once", idempotency_key, "" if scope is _ALL_CALLERS else scope)
     with once_call((id(db.identity), schema, record), work, input is not None):
         return await _run(db, record, digest, work, retention_ms, schema)
@@ -84,7 +88,9 @@ async def _run(
         rows = await db.run(f"select result from {table} {where}", *record)
     if not rows:  # the row was pruned between the insert and the read
         raise store_error("SERIALIZATION_FAILURE")
-    stored_digest, _, result = (rows[0][0] or "").partition(" ")
+    if rows[0][0] is None:
+        raise unfinished("the work of this key")
+    stored_digest, _, result = rows[0][0].partition(" ")
     if stored_digest == "!erased":
         raise DataErasedError("the work of this key has run, and its result was erased")
     if stored_digest != digest:
@@ -106,7 +112,7 @@ def _decode(text: str) -> Any:
     return json.loads(text, object_hook=lambda o: dict(o["value"]) if o.get(_TAG) == "Object" else o)
 
 
-def _hash_of(input: Json) -> str:
+def hash_of(input: Json) -> str:
     text = _canonical(json.loads(_encode("input of once", input, _INPUT_LIMIT_BYTES)))
     return base64.urlsafe_b64encode(hashlib.sha256(text.encode()).digest()).decode().rstrip("=")
 

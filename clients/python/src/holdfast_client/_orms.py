@@ -6,13 +6,14 @@ plain SQL would keep that state after a rollback, so each ORM uses its own savep
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import AbstractContextManager, asynccontextmanager, nullcontext
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, asynccontextmanager, contextmanager, nullcontext
 from importlib import import_module
 from typing import Any
 
+from ._commits import ended_by_work, refused_by_connection, refused_by_session
 from ._coroutines import settle
-from ._database import Database, Rows, ended_by_work
+from ._database import Database, Rows
 from ._driver_errors import code_of, store_error
 from ._drivers import enter_sqlite
 from ._sessions import COMMIT_HOOKS, TRANSACTION_HOOKS, mark_commit_hooks, muted
@@ -50,14 +51,20 @@ class Django(Database):
 
     @asynccontextmanager
     async def _savepoint(self) -> AsyncIterator[None]:
-        with self._atomic():
-            yield
-            self._refuse_aborted()  # Django would roll back silently
-            if self.is_postgres:
-                await self.run("select 1")  # fails if the work has caught an SQL error
+        try:
+            with self._atomic():
+                yield
+        except Exception as error:
+            if self._has_lost_transaction():
+                raise ended_by_work(error) from error
+            raise
 
-    async def _enter(self) -> bool:
-        return bool(self.given.in_atomic_block)
+    def _has_lost_transaction(self) -> bool:
+        """Django hides that its savepoint is gone after a COMMIT in plain SQL."""
+        driver = self.given.connection
+        if driver is None or not self.given.needs_rollback:
+            return False
+        return not (driver.closed if self.is_postgres else driver.in_transaction)
 
     async def _execute(self, text: str, values: Sequence[object]) -> Rows:
         with self.given.cursor() as cursor:
@@ -68,7 +75,7 @@ class Django(Database):
         return import_module("django.db.transaction").atomic(using=self.given.alias)
 
     def _refuse_aborted(self) -> None:
-        if self.given.needs_rollback:
+        if self.given.needs_rollback:  # Django would roll back silently
             raise store_error("TRANSACTION_ABORTED")
 
 
@@ -77,6 +84,7 @@ class SqlAlchemy(Database):
         super().__init__(given)
         self.is_async = hasattr(given, "run_sync")
         self._is_session = hasattr(given, "flush")
+        self._savepoints: list[Any] = []
 
     @property
     def identity(self) -> Any:
@@ -118,21 +126,38 @@ class SqlAlchemy(Database):
         root = self.identity.get_transaction()
         drop_commit_hooks = mark_commit_hooks(self.identity) if self._is_session else lambda: None
         nested = await self._begin_nested()
+        connection = _synchronous(await self._connection())
+        begun = connection.get_transaction()
+        self._savepoints.append(nested)
         try:
-            yield
-            # The savepoint is inactive if the work has ended the transaction, or has caught a failed flush.
-            if not nested.is_active:
-                raise store_error("TRANSACTION_ABORTED")
-            if self.is_postgres:
-                await self.run("select 1")  # fails if the work has caught an SQL error
-            await self.flush()
+            with self._refusing_commits(connection):
+                yield
+                await self.flush()
         except BaseException as error:
-            if self.identity.get_transaction() is not root:
-                raise ended_by_work() from error
+            if self.identity.get_transaction() is not root or not begun.is_active:
+                await self._roll_back_quietly()  # the caller must not be able to commit later writes
+                raise ended_by_work(error) from error
             drop_commit_hooks()
-            await self._end_nested(nested.rollback)
+            await self._end_nested(nested.rollback, error)
             raise
+        finally:
+            self._savepoints.pop()
         await self._end_nested(nested.commit)
+
+    @contextmanager
+    def _refusing_commits(self, connection: Any) -> Iterator[None]:
+        def is_guarding() -> bool:
+            """A call that has outlived its transaction must not disturb the next one."""
+            return not (isinstance(self.guard, Turn) and self.guard.has_lost_transaction)
+
+        with refused_by_connection(connection, is_guarding):
+            with refused_by_session(self.identity, is_guarding) if self._is_session else nullcontext():
+                yield
+
+    def _refuse_aborted(self) -> None:
+        # The savepoint is inactive if the work has ended the transaction, or has caught a failed flush.
+        if not self._savepoints[-1].is_active:
+            raise store_error("TRANSACTION_ABORTED")
 
     async def _begin_nested(self) -> Any:
         around = self.identity.get_nested_transaction()
@@ -143,14 +168,14 @@ class SqlAlchemy(Database):
             self.identity._nested_transaction = around  # `in_nested_transaction()` reads it
         return nested
 
-    async def _end_nested(self, end: Callable[[], object]) -> None:
+    async def _end_nested(self, end: Callable[[], object], failure: BaseException | None = None) -> None:
         try:
             with self._muted(TRANSACTION_HOOKS):
                 await settle(end())
         except Exception as error:
             await self._roll_back_quietly()  # the caller must not be able to commit partial writes
             if code_of(error) == "TRANSACTION_STATE":  # the savepoint is gone after a COMMIT in plain SQL
-                raise ended_by_work() from error
+                raise ended_by_work(failure or error) from error
             raise
 
     async def _connection(self) -> Any:

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Literal
 
-from ._checks import TEN_YEARS_MS, check, epoch_ms, is_count, is_delay, is_name, is_one_of
+from ._checks import TEN_YEARS_MS, as_text, check, epoch_ms, is_count, is_delay, is_name, is_one_of
 from ._database import DEFAULT_SCHEMA, Database
 from ._json import encode_json, encode_payload, payload_invalid
 from ._migrate import begin_write
@@ -50,7 +50,7 @@ async def publish(
     In `data`, a UUID, a Decimal, a date or a time becomes a string.
     Raises InvalidArgumentError before it writes.
     """
-    key, message_id = _as_text(key), _as_text(uuid.uuid4() if id is None else id)
+    key, message_id = as_text(key), as_text(uuid.uuid4() if id is None else id)
     check(
         "publish",
         is_name("topic", topic),
@@ -82,10 +82,6 @@ async def publish(
     into = f"{db.table(schema, 'outbox')} ({_COLUMNS}, has_random_id)"
     await db.run(f"insert into {into} values ({_MARKS}, ?)", *row, int(id is None))
     return message_id
-
-
-def _as_text(name: str | uuid.UUID) -> str:
-    return str(name) if isinstance(name, uuid.UUID) else name
 
 
 def _headers(topic: str, headers: Mapping[str, str] | None, retention_ms: int | None) -> str | None:

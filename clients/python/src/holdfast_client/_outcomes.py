@@ -6,10 +6,9 @@ The rules are those of outage.ts in TypeScript, and the build generates their li
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator
 from dataclasses import dataclass
 
-from ._driver_errors import RULES, code_of, sqlstate_of
+from ._driver_errors import RULES, causes_of, code_of, sqlstate_of
 from .errors import (
     HandlerMissingError,
     HoldfastError,
@@ -22,7 +21,6 @@ from .errors import (
 )
 
 _log = logging.getLogger("holdfast")
-_CAUSES_MAX = 8
 _LOSSES_KEPT = 10_000
 
 
@@ -65,7 +63,7 @@ class Outcomes:
         is_unavailable = isinstance(error, UnavailableError) or code_of(error) in RULES["outages"]
         if not evidence.has_begun:
             return is_unavailable or code_of(error) in RULES["outages_before_handler"]
-        causes = list(_causes_of(error))
+        causes = list(causes_of(error))
         if any(sqlstate_of(cause) in RULES["too_slow"] for cause in causes):
             return False
         if evidence.was_alive or all(code_of(cause) != "STORE_UNAVAILABLE" for cause in causes):
@@ -86,10 +84,3 @@ def _is_verdict(error: HoldfastError, evidence: Evidence) -> bool:
         return isinstance(error, evidence.decision)
     verdicts = (StepRefusedError, StepOrderError, InvalidEventError, HandlerMissingError)
     return isinstance(error, verdicts) or error.code == "STEP_INVALID"
-
-
-def _causes_of(error: BaseException | None) -> Iterator[BaseException]:
-    for _ in range(_CAUSES_MAX):
-        if error is not None:
-            yield error
-            error = error.__cause__ or error.__context__

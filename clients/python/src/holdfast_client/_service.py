@@ -13,10 +13,18 @@ from contextlib import AsyncExitStack
 from functools import partial
 from typing import Any, Generic, TypeVar
 
-from ._barrier import Barrier, StepCall, StepContext, StepOutcome, sendable_details
+from ._barrier import (
+    Barrier,
+    ExternalContext,
+    StepCall,
+    StepContext,
+    StepOutcome,
+    encode_result,
+    sendable_details,
+)
 from ._checks import TEN_YEARS_MS, check, is_count, is_name, is_token, is_word
 from ._connect import database_of
-from ._coroutines import enter, settle, sleep
+from ._coroutines import enter, finish, settle, sleep
 from ._database import Database
 from ._driver_errors import code_of, is_retriable, store_error
 from ._inbox import Event, handle, prune_handled
@@ -41,6 +49,9 @@ T = TypeVar("T")
 Phase = Callable[[Db, Any, StepContext], R]
 """A phase of a step: `(db, input, context)`."""
 
+ExternalPhase = Callable[[Any, ExternalContext], R]
+"""An external step or its compensation: `(input, context)`."""
+
 _log = logging.getLogger("holdfast")
 _DECLARED = "the event already has a handler, or is ignored"
 _ATTEMPTS = 10
@@ -51,21 +62,38 @@ class _Answered(StepRefusedError):
     """The answer of one call. If it escapes from another step, that step has not decided to refuse."""
 
 
-class _Action(Generic[Db, R]):
+class _Phases:
     def __init__(self, phases: dict[str, Any], forward: str, is_async: bool) -> None:
         self._phases = phases
         self._forward = forward
         self._is_async = is_async
 
+    def _add(self, phase: str, work: T) -> T:
+        check(phase, phase not in self._phases or "the phase is already defined", _fits(work, self._is_async))
+        self._phases[phase] = work
+        return work
+
+
+class ExternalAction(_Phases, Generic[R]):
+    def __call__(self, input: Any, context: ExternalContext) -> R:
+        """Calls the decorated function directly."""
+        work: ExternalPhase[R] = self._phases[self._forward]
+        return work(input, context)
+
+    def compensate(self, work: ExternalPhase[R]) -> ExternalPhase[R]:
+        """Decorates the compensation `(input, context)`. It runs whenever the step may have had an effect.
+
+        It can run more than once, and before a delayed call of the step arrives at the other system. Void
+        `context.step_idempotency_key` there, so that an effect under that key is reversed or refused.
+        """
+        return self._add("compensate", work)
+
+
+class _Action(_Phases, Generic[Db, R]):
     def __call__(self, db: Db, input: Any, context: StepContext) -> R:
         """Calls the decorated function directly, without a transaction or a barrier."""
         work: Phase[Db, R] = self._phases[self._forward]
         return work(db, input, context)
-
-    def _add(self, phase: str, work: Phase[Db, R]) -> Phase[Db, R]:
-        check(phase, phase not in self._phases or "the phase is already defined", _fits(work, self._is_async))
-        self._phases[phase] = work
-        return work
 
 
 class StepAction(_Action[Db, R]):
@@ -92,7 +120,7 @@ class BaseService(Generic[Db, R]):
     def __init__(
         self,
         name: str,
-        connect: Callable[[], Any],
+        connect: Callable[[], Any] | None,
         token: str | Sequence[str] | None,
         schema: str,
         retention_ms: int,
@@ -103,7 +131,7 @@ class BaseService(Generic[Db, R]):
         check(
             "Service",
             is_name("name", name, 150),
-            callable(connect) or "connect must be a function",
+            connect is None or callable(connect) or "connect must be a function or None",
             token is None or len(tokens) > 0 or "the list of tokens must not be empty",
             *(is_token(one, 16) for one in tokens),
             is_name("schema", schema, 63),
@@ -111,13 +139,14 @@ class BaseService(Generic[Db, R]):
             is_count("idle_timeout_ms", idle_timeout_ms, 1, 2**31 - 1),
         )
         self.name = name
-        self._connect = connect
+        self._connect: Any = connect
         self._tokens = [one.encode() for one in tokens]
         self._outcomes = Outcomes()
         self._schema = schema
         self._retention_ms = retention_ms
         self._idle_timeout_ms = idle_timeout_ms
         self._actions: dict[str, dict[str, Any]] = {}
+        self._external_actions: set[str] = set()
         self._handlers: dict[str, dict[str, Any]] = {}
         self._prune_at = 0.0
 
@@ -125,11 +154,29 @@ class BaseService(Generic[Db, R]):
         """Decorates a step `(db, input, context)`. Its writes commit at most once for each saga.
 
         Return a JSON value, or raise StepRefusedError. After any other error, the saga retries.
+        If the step has an effect in another system, use `external_step`.
         """
+        self._check_database("Service.step")
         return lambda work: StepAction(self._define(action, "do", work), "do", self._is_async)
+
+    def external_step(self, action: str) -> Callable[[ExternalPhase[R]], ExternalAction[R]]:
+        """Decorates a step `(input, context)` that calls another system, such as a payment provider.
+
+        It has no transaction and no barrier, so it can run more than once. Pass `context.idempotency_key` to
+        that system. Return a JSON value, or raise StepRefusedError if the call had no effect. After any other
+        error, the saga retries, and if it gives up, it runs the step's compensation.
+        """
+
+        def define(work: ExternalPhase[R]) -> ExternalAction[R]:
+            phases = self._define(action, "do", work)
+            self._external_actions.add(action)
+            return ExternalAction(phases, "do", self._is_async)
+
+        return define
 
     def tcc(self, action: str) -> Callable[[Phase[Db, R]], TccAction[Db, R]]:
         """Decorates the try of a try-confirm-cancel step. Define its `confirm` and `cancel` too."""
+        self._check_database("Service.tcc")
         return lambda work: TccAction(self._define(action, "try", work), "try", self._is_async)
 
     def on(self, topic: str, type: str) -> Callable[[Callable[[Db, Event], R]], Callable[[Db, Event], R]]:
@@ -138,6 +185,7 @@ class BaseService(Generic[Db, R]):
         After an error, the event is retried. An event of a type without a handler waits for a deploy that has
         one, and so do the later events of its key. To skip a type, call `ignore`.
         """
+        self._check_database("Service.on")
         check("Service.on", is_name("topic", topic, 160), is_name("type", type))
 
         def add(work: Callable[[Db, Event], R]) -> Callable[[Db, Event], R]:
@@ -160,7 +208,10 @@ class BaseService(Generic[Db, R]):
         check("Service.ignore", handlers.keys().isdisjoint(types) or _DECLARED)
         handlers.update(dict.fromkeys(types))
 
-    def _define(self, action: str, phase: str, work: Phase[Db, R]) -> dict[str, Any]:
+    def _check_database(self, subject: str) -> None:
+        check(subject, self._connect is not None or "needs a database, but the service's connect is None")
+
+    def _define(self, action: str, phase: str, work: object) -> dict[str, Any]:
         check(
             "Service",
             is_word("an action", action, 80),
@@ -186,8 +237,11 @@ class BaseService(Generic[Db, R]):
 
         missing = self._missing(f'phase "{call.phase}" of the action "{action}"')
         is_forward = call.phase in ("do", "try")
-        if is_forward and call.phase not in phases:
+        is_external = action in self._external_actions
+        if (is_forward or is_external) and call.phase not in phases:
             raise missing
+        if is_external:
+            return await self._run_external(phases[call.phase], call, input, evidence)
 
         def work(given: Callable[[], Any], context: StepContext) -> object:
             # A compensation needs no code if its step has not committed. The barrier then blocks that step.
@@ -201,10 +255,7 @@ class BaseService(Generic[Db, R]):
                 lambda db, given: barrier(db).run(call, partial(work, given)), evidence
             )
         except StepRefusedError as error:
-            if evidence.has_begun and isinstance(error, _Answered):
-                raise error_of("STEP_FAILED", "another step was refused", "unknown") from error
-            details, duplicate = sendable_details(error), None
-            refusal = _Answered(error.reason, details=details, message=error.message, repeated=error.repeated)
+            refusal, duplicate = _answer_of(error, evidence), None
             # The application's transaction has rolled back, as its hooks expect. The record gets its own.
             if evidence.has_begun and is_forward:
                 duplicate = await self._transaction(lambda db, _: barrier(db).refuse(call, refusal), evidence)
@@ -213,6 +264,19 @@ class BaseService(Generic[Db, R]):
             outcome = duplicate
         await self._prune_if_due()
         return outcome
+
+    async def _run_external(
+        self, work: ExternalPhase[R], call: StepCall, input: Any, evidence: Evidence
+    ) -> StepOutcome:
+        context = ExternalContext(call.saga, call.step, call.phase, call.epoch, applied=call.applied)
+        evidence.has_begun = evidence.was_alive = True
+        try:
+            with as_attempt():
+                result = await finish(work(input, context), self._is_async)
+        except StepRefusedError as error:
+            check("StepRefusedError", is_name("the reason", error.reason))
+            raise _answer_of(error, evidence) from error
+        return StepOutcome("done", json.loads(encode_result(call, result)))
 
     async def _handle_event(self, event: Event, evidence: Evidence) -> bool:
         evidence.key, evidence.decision = (event.topic, event.id), InvalidEventError
@@ -321,6 +385,14 @@ class _Lease:
     def hand_over(self) -> Any:
         self.state = "in use"
         return self._loan.lend(self._given)
+
+
+def _answer_of(error: StepRefusedError, evidence: Evidence) -> _Answered:
+    """Raises STEP_FAILED if the refusal is the answer of another step."""
+    if evidence.has_begun and isinstance(error, _Answered):
+        raise error_of("STEP_FAILED", "another step was refused", "unknown") from error
+    details = sendable_details(error)
+    return _Answered(error.reason, details=details, message=error.message, repeated=error.repeated)
 
 
 def invalid_call(message: str) -> HoldfastError:

@@ -11,10 +11,22 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import TypedDict
 
-from ._checks import INT64_MAX, TEN_YEARS_MS, check, epoch_ms, invalid, is_count, is_delay, is_name, is_word
+from ._checks import (
+    INT64_MAX,
+    TEN_YEARS_MS,
+    as_text,
+    check,
+    epoch_ms,
+    invalid,
+    is_count,
+    is_delay,
+    is_name,
+    is_word,
+)
 from ._database import DEFAULT_SCHEMA, Database
 from ._json import encode_payload, payload_invalid
 from ._migrate import begin_write
+from ._start_ids import DECLARED, take_id
 from ._types import Json, Payload
 
 INPUT_LIMIT_BYTES = 1_048_576
@@ -66,7 +78,7 @@ async def submit(
     /,
     steps: Sequence[Step | Tcc],
     *,
-    id: str,
+    id: str | uuid.UUID,
     timeout_ms: int | None = None,
     publish_to: str | None = None,
     schema: str = DEFAULT_SCHEMA,
@@ -77,12 +89,11 @@ async def submit(
     If the steps have not succeeded within `timeout_ms` from this call, they are compensated. At its end, the
     transaction publishes `completed`, `failed` or `cancelled` to the topic `publish_to`.
 
-    Repeating the call with the same `id` and steps is harmless. Raises InvalidArgumentError before it writes.
+    Repeating the call with the same `id` and steps is harmless. Raises SagaIdTakenError if the id has other
+    steps, also if those have failed, and InvalidArgumentError. Nothing is started then.
     """
-    check("submit", is_name("id", id, 380))
-    await start_saga(
-        db, "transaction", declare(steps, publish_to), id=id, timeout_ms=timeout_ms, schema=schema
-    )
+    check("submit", is_name("id", as_text(id), 380))
+    await start_saga(db, DECLARED, declare(steps, publish_to), id=id, timeout_ms=timeout_ms, schema=schema)
 
 
 async def start_saga(
@@ -91,7 +102,7 @@ async def start_saga(
     name: str,
     input: Payload = None,
     *,
-    id: str | None = None,
+    id: str | uuid.UUID | None = None,
     delay_ms: int | datetime | None = None,
     priority: int | None = None,
     timeout_ms: int | None = None,
@@ -103,9 +114,10 @@ async def start_saga(
     A saga with `debounce` takes no `id` or `delay_ms`, and a burst runs under the id of its first start.
     `delay_ms` can also be an aware `datetime`. The past means now.
 
-    Raises InvalidArgumentError before it writes. The worker checks the input later: if its schema refuses the
-    input, or the id has another input, a failed saga shows the cause.
+    Raises SagaIdTakenError if the id has another name or input, and InvalidArgumentError. Nothing is started
+    then. The worker checks the input later: if its schema refuses the input, a failed saga shows the cause.
     """
+    id = None if id is None else as_text(id)
     check(
         "start_saga",
         is_name("name", name, 150),
@@ -119,6 +131,8 @@ async def start_saga(
     await begin_write(db, "start_saga", schema)
     # A Session's pending changes must lock their rows before the request gets its place in the order.
     await db.flush()
+    if id is not None:
+        await take_id(db, schema, id, name, text)
     if isinstance(delay_ms, datetime):
         delay, ms = f"? - {db.now_ms}", epoch_ms(delay_ms)
     else:

@@ -5,7 +5,8 @@ a task, so its rollback undoes whatever other tasks have written meanwhile, and 
 
 - Holdfast's calls on one connection take turns. A call that has waited for one that failed is refused,
   because its caller may already be rolling back. Threads do not wait, but are refused.
-- A task that the work has started is *inside* the call. If the work fails, its statements are refused.
+- A task that the work has started is *inside* the call. If the work fails, its statements are refused,
+  until the connection has returned to its pool and the task has taken it from there.
 - Any other task is a *bystander*. If one has used the connection and the work fails, the whole transaction
   is aborted. If one has ended the transaction, the call's own statements are refused.
 
@@ -18,7 +19,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager
 from contextvars import ContextVar
 from weakref import WeakValueDictionary
@@ -40,6 +41,8 @@ class Turn:
         self.connections = {id(connection): connection}
         """A session's connection is added when it is known."""
         self.is_in_transaction = is_in_transaction
+        self.is_returned: Callable[[], bool] = lambda: False
+        """Whether the pool has taken the connection back, and keeps it from the references of this call."""
         self.in_flight = InFlight()
         self.has_bystanders = False
         self.has_lost_transaction = False
@@ -144,9 +147,22 @@ def statement(connection: object) -> Iterator[None]:
                 turn.has_lost_transaction = turn.has_lost_transaction or not turn.is_in_transaction()
 
 
+async def take_from_pool(take: Callable[[], Awaitable[object]]) -> object:
+    """Frees this task from the calls that have ended on the connection that `take` returns."""
+    turns = _inside.get()
+    token = _inside.set(tuple(turn for turn in turns if turn in _open))  # the pool may check the connection
+    try:
+        connection = await take()
+    finally:
+        _inside.reset(token)
+    _inside.set(tuple(turn for turn in turns if turn in _open or id(connection) not in turn.connections))
+    return connection
+
+
 def _turns_around(connection: object) -> list[Turn]:
     """Returns the calls that this task is inside. Raises an error if it may no longer use the connection."""
-    around = [turn for turn in _inside.get() if id(connection) in turn.connections]
+    turns = [turn for turn in _inside.get() if turn in _open or not turn.is_returned()]
+    around = [turn for turn in turns if id(connection) in turn.connections]
     for turn in around:
         turn.refuse_if_late()
     return around

@@ -12,7 +12,7 @@ from contextvars import ContextVar
 from functools import wraps
 from typing import Any
 
-from ._turns import statement
+from ._turns import statement, take_from_pool
 from .errors import UnsupportedError
 
 _ASYNCPG_SENDS = frozenset(
@@ -28,6 +28,11 @@ _is_in_sqlalchemy = ContextVar("holdfast_is_in_sqlalchemy", default=False)
 def watch_psycopg(connection: Any) -> None:
     if not isinstance(_member(connection, "lock", "psycopg"), _Lock):
         connection.lock = _Lock(connection)
+    # psycopg's pool hands out the connection itself, so only `getconn` tells a new use from a late one.
+    pool = getattr(connection, "_pool", None)
+    if pool is not None and "getconn" not in vars(pool):
+        take = pool.getconn
+        pool.getconn = lambda *args, **kwargs: take_from_pool(lambda: take(*args, **kwargs))
 
 
 def watch_asyncpg(connection: Any) -> None:

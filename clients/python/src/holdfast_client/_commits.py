@@ -1,0 +1,99 @@
+"""Keeps the work of `once`, a handler or a step from committing before it has finished.
+
+The record of the work is written first, so an early commit would save it together with half of the writes.
+
+| the commit comes through | protection |
+| --- | --- |
+| SQLAlchemy | its hooks refuse the commit |
+| Django | `atomic` refuses the commit |
+| anything else on PostgreSQL | the server refuses the commit, and rolls the transaction back |
+| anything else on SQLite | none. The record stays unfinished, and each repeat raises an error |
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from importlib import import_module
+from itertools import count
+from typing import Any
+
+from ._driver_errors import causes_of
+from .errors import HoldfastError, TransactionStateError, UnsupportedError
+
+UNFINISHED = "!unfinished"
+"""The result of a record on SQLite while its work runs."""
+
+_REFUSAL = "the work that Holdfast wraps must not commit"
+_numbers = count(1)
+_free_names: list[str] = []
+
+
+@contextmanager
+def tripwire() -> Iterator[tuple[str, str]]:
+    """Returns two statements, between which PostgreSQL cannot commit.
+
+    A COMMIT runs the query of each open cursor `WITH HOLD`, and this query fails. The rollback of a savepoint
+    closes the cursor too. Names are reused, because drivers cache statements by their text.
+    """
+    try:
+        name = _free_names.pop()
+    except IndexError:
+        name = f"holdfast_unfinished_{next(_numbers)}"
+    try:
+        yield f"declare {name} cursor with hold for select current_setting('{_REFUSAL}')", f"close {name}"
+    finally:
+        _free_names.append(name)
+
+
+@contextmanager
+def refused_by_session(session: Any, is_guarding: Callable[[], bool]) -> Iterator[None]:
+    """The transaction stays usable. The same hook announces the release of the work's own savepoints."""
+    around = session.get_nested_transaction()
+
+    def refuse(_: object) -> None:
+        if is_guarding() and session.get_nested_transaction() in (None, around):
+            raise _refused("call flush() instead")
+
+    with _listening(session, "before_commit", refuse):
+        yield
+
+
+@contextmanager
+def refused_by_connection(connection: Any, is_guarding: Callable[[], bool]) -> Iterator[None]:
+    def refuse(_: object) -> None:
+        if is_guarding():
+            connection.connection.rollback()  # SQLAlchemy counts the transaction as ended
+            raise _refused("the transaction was rolled back")
+
+    with _listening(connection, "commit", refuse):
+        yield
+
+
+def ended_by_work(error: BaseException) -> HoldfastError:
+    """Returns the error for work that has ended the transaction, and has then raised `error`."""
+    if any(_REFUSAL in str(cause) for cause in causes_of(error)):
+        return _refused("the transaction was rolled back")
+    message = "the work must not commit or roll back; the transaction has ended and may be partly committed"
+    return TransactionStateError(message, outcome="unknown")
+
+
+def unfinished(subject: str) -> HoldfastError:
+    return TransactionStateError(
+        f"{subject} has begun earlier and has not finished, so it may be partly committed; check its writes",
+        outcome="unknown",
+    )
+
+
+def _refused(consequence: str) -> HoldfastError:
+    return UnsupportedError(f"{_REFUSAL}; {consequence}")
+
+
+@contextmanager
+def _listening(target: object, hook: str, listener: Callable[[object], None]) -> Iterator[None]:
+    event = import_module("sqlalchemy.event")
+    event.listen(target, hook, listener)
+    try:
+        yield
+    finally:
+        event.remove(target, hook, listener)

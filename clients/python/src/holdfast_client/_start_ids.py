@@ -1,0 +1,105 @@
+"""Refuses a start whose id is taken, before the caller commits. insert-starts.ts has the rules.
+
+A saga stores its input as its schema has changed it, so Python records the hash of the input that it has
+sent. The lock on that record also orders concurrent starts of one id. The record alone does not take the id:
+a request or a saga must still have it. The exception is a database from which `holdfast serve` moves
+transactions to its store. There, the record lasts as long as the store keeps an ended transaction.
+"""
+
+from __future__ import annotations
+
+import json
+from contextlib import suppress
+from typing import Any
+
+from ._database import Database
+from ._once import hash_of
+from .errors import SagaIdTakenError
+
+DECLARED = "transaction"
+"""The name of the saga that runs the steps of `submit`."""
+
+_SCOPE = "start"
+_RETENTION_MS = 30 * 86_400_000
+_IS_FREE = "phase = 'cancelled' and begun = 0 and retry_id is null and parent_id is null"
+
+
+async def take_id(db: Database, schema: str, id: str, name: str, text: str) -> None:
+    """Raises SagaIdTakenError if this database knows the id with another name or input."""
+    records, input = db.table(schema, "idempotency_record"), _comparable(name, text)
+    digest = hash_of([name, input])
+    [(recorded, is_current)] = await db.run(
+        f"insert into {records} as present (scope, id, phase, epoch, recorded_at_ms, retention_ms)"
+        f" values (?, ?, '', 0, {db.now_ms}, {_RETENTION_MS}) on conflict (scope, id, phase)"
+        f" do update set epoch = present.epoch returning result, recorded_at_ms + retention_ms > {db.now_ms}",
+        *(_SCOPE, id),
+    )
+    holder = await _read_holder(db, schema, id)
+    if holder is None:
+        is_taken = recorded not in (None, digest) and is_current and await _is_moved(db, schema, name)
+    elif holder[0] != name:
+        raise _taken(id, f'it was started under the name "{holder[0]}", not "{name}"')
+    else:
+        is_taken = recorded != digest and _differs(name, input, holder[1], is_known=recorded is not None)
+    if is_taken:
+        raise _taken(id, "it was started with another input")
+    await db.run(
+        f"update {records} set result = ?, recorded_at_ms = {db.now_ms}"
+        " where scope = ? and id = ? and phase = ''",
+        *(digest, _SCOPE, id),
+    )
+
+
+async def _read_holder(db: Database, schema: str, id: str) -> tuple[str, str | None] | None:
+    """Returns the name and input of the saga that has the id, or else of the first request.
+
+    One statement reads both tables, because a worker turns a request into a saga at any time.
+    """
+    rows = await db.run(
+        f"select name, input, 0 as number from {db.table(schema, 'saga')} where id = ? and not ({_IS_FREE})"
+        f" union all select name, input, number from {db.table(schema, 'saga_request')}"
+        " where coalesce(id, request_id) = ? order by number limit 1",
+        *(id, id),
+    )
+    return (rows[0][0], rows[0][1]) if rows else None
+
+
+async def _is_moved(db: Database, schema: str, name: str) -> bool:
+    """Returns whether sagas of this name run in another database."""
+    runners = db.table(schema, "saga_runner")
+    return name == DECLARED and not await db.run(f"select 1 from {runners} where name = ? limit 1", name)
+
+
+def _differs(name: str, input: Any, stored: str | None, is_known: bool) -> bool:
+    """`is_known` means that Python has sent another input. Otherwise, only the stored input can tell."""
+    if stored is None:  # there was no input, or it was erased
+        return is_known
+    first = _comparable(name, stored)
+    return first != input if is_known else _contradicts(input, first)
+
+
+def _contradicts(given: Any, stored: Any) -> bool:
+    """Ignores what a schema commonly does: adding or dropping keys, and converting between types."""
+    if type(given) is not type(stored):
+        return False
+    if isinstance(given, dict):
+        return any(_contradicts(given[key], stored[key]) for key in given.keys() & stored.keys())
+    if isinstance(given, list):
+        return len(given) != len(stored) or any(map(_contradicts, given, stored))
+    return bool(given != stored)
+
+
+def _comparable(name: str, text: str) -> Any:
+    """The steps of a transaction have their inputs as text, in which the order of keys must not count."""
+
+    def sort_keys(members: dict[str, Any]) -> dict[str, Any]:
+        with suppress(KeyError, TypeError, ValueError):
+            members["inputJson"] = json.dumps(json.loads(members["inputJson"]), sort_keys=True)
+        return members
+
+    return json.loads(text, object_hook=sort_keys if name == DECLARED else None)
+
+
+def _taken(id: str, reason: str) -> SagaIdTakenError:
+    message = f'the id "{id}" is taken: {reason}; give each attempt its own id'
+    return SagaIdTakenError(message, details={"sagaId": id, "reason": reason})
