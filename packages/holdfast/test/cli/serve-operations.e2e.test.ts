@@ -67,6 +67,25 @@ it('opens 8 calls for a backlog of steps and events, and finishes begun transact
   expect(seen.indexOf('/steps/b')).toBeLessThan(seen.lastIndexOf('/steps/a') - 8)
 })
 
+it('keeps half of the places for steps while the events of all topics hang', async () => {
+  await using db = await freshHoldfast('postgres')
+  let hanging = 0
+  await using shop = await listen(
+    createServer(({ url }, response) => (url === '/events' ? hanging++ : response.end('{"result":null}'))),
+  )
+  const topics = ['mails', 'letters']
+  const services = { shop: { url: shop.url, topics, timeoutMs: 600_000 } }
+  for (const name of topics) {
+    const topic = db.hf.topic(name, { events: { send: v.number() }, key: String })
+    for (let n = 0; n < 20; n++) await db.hf.transaction((tx) => topic.publish(tx, 'send', n))
+  }
+  const { client } = await serve({ store: db.url, services })
+  await until(() => hanging >= 4)
+  await client.call(startSaga, start('checkout', 'shop'))
+  const { success } = await client.call(readSaga, { id: 'checkout', waitTimeoutMs: 30_000 })
+  expect([success?.state, hanging]).toEqual(['completed', 4])
+})
+
 it("counts a call's own time against timeoutMs, but not its wait in the queue of the service", async () => {
   await using db = await freshHoldfast('postgres')
   let worker = Promise.resolve()

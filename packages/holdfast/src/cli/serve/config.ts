@@ -39,7 +39,7 @@ const Service = v.object({
   /** The topics whose events the service receives. */
   topics: v.optional(v.array(storedName(100), 'must be an array of names'), []),
   timeoutMs: v.optional(durationMs(), 30_000),
-  /** Limits the calls that this process has open at the service, steps and events together. */
+  /** Limits the calls that this process has open at the service, steps and events together. Events get at most half. */
   concurrency: v.optional(count(1, 10_000), 8),
   /** The retries of an event. The default lasts about three hours. */
   retry: retryOption({

@@ -24,7 +24,7 @@ const MAX_PAYLOAD_BYTES = 1_048_576
  */
 export function defineDelivery(
   hf: AnyHoldfast,
-  { name, concurrency, retry }: ServiceConfig,
+  { name, retry }: ServiceConfig,
   endpoint: Endpoint,
   topic: string,
 ): WorkDefinition {
@@ -33,7 +33,7 @@ export function defineDelivery(
     if (parseJsonOr(message.payload as string, undefined) === undefined)
       throw new HoldfastError('MESSAGE_INVALID', { reason: `message of ${topic}: payload is not valid JSON` })
     try {
-      await endpoint.calls.run('event', signal, (limits) =>
+      await endpoint.calls.runEvent(signal, (limits) =>
         endpoint.kind === 'http' ? post(endpoint, message, limits) : call(endpoint, message, limits),
       )
     } catch (error) {
@@ -47,7 +47,7 @@ export function defineDelivery(
     topic,
     name: group,
     group,
-    concurrency,
+    concurrency: endpoint.calls.eventLimit,
     retry,
     forward,
     isRaw: true, // the payload is passed on as text, so that large integers stay exact

@@ -1,6 +1,7 @@
 /**
  * Limits and times the calls that one process has open at one service. Steps and events share the limit, and
- * wait for their turn in the order of their arrival.
+ * wait for their turn in the order of their arrival. Events get at most half of the places, because a customer may be
+ * waiting for a step.
  *
  * A service with fewer workers than open calls keeps the other calls in its own queue. That wait must not cost an
  * attempt, so a call's time limit starts again whenever the service answers a call that was sent before it.
@@ -20,9 +21,12 @@ export interface CallLimits {
 }
 
 export class OpenCalls {
+  /** The most calls that deliver events. */
+  readonly eventLimit: number
   readonly #limit: number
   readonly #timeoutMs: number
   readonly #permits: PrioritySemaphore
+  readonly #eventPermits: PrioritySemaphore
   /** For each open call, the function that restarts its time limit. The oldest call comes first. */
   readonly #restarts: (() => void)[] = []
 
@@ -30,13 +34,19 @@ export class OpenCalls {
     this.#limit = limit
     this.#timeoutMs = timeoutMs
     this.#permits = new PrioritySemaphore(limit)
+    this.eventLimit = Math.max(1, Math.floor(limit / 2))
+    this.#eventPermits = new PrioritySemaphore(this.eventLimit)
+  }
+
+  /** Like `run`, within the share of events. */
+  async runEvent<T>(signal: AbortSignal, send: (limits: CallLimits) => Promise<T>): Promise<T> {
+    const leave = await takeTurn(this.#eventPermits, 'event', signal)
+    return this.run('event', signal, send).finally(leave)
   }
 
   /** @throws the error of `send`, or STEP_UNANSWERED with the outcome `not-applied` if nothing was sent */
   async run<T>(subject: string, signal: AbortSignal, send: (limits: CallLimits) => Promise<T>): Promise<T> {
-    const leave = await this.#permits.enter(expiryOf(signal)).catch(() => {
-      throw notCalled(subject, 'the call was stopped while it waited for its turn')
-    })
+    const leave = await takeTurn(this.#permits, subject, signal)
     const late = new AbortController()
     const start = () =>
       after(systemClock, this.#timeoutMs, () => late.abort(new Error(`timeout after ${this.#timeoutMs} ms`)))
@@ -64,4 +74,10 @@ export class OpenCalls {
       leave()
     }
   }
+}
+
+function takeTurn(permits: PrioritySemaphore, subject: string, signal: AbortSignal): Promise<() => void> {
+  return permits.enter(expiryOf(signal)).catch(() => {
+    throw notCalled(subject, 'the call was stopped while it waited for its turn')
+  })
 }

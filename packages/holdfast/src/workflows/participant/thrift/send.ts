@@ -7,6 +7,7 @@ import { ClientConnection } from '../../../primitives/thrift/client-connection.t
 import type { Method, Reply } from '../../../primitives/thrift/idl.ts'
 import { returnConnection, takeConnection } from '../../../primitives/thrift/pool.ts'
 import { missingHandler } from '../unanswered.ts'
+import { needsServiceName, serviceNameMissing } from './multiplexed.ts'
 import type { ParsedThriftTarget } from './target.ts'
 
 interface SendOptions {
@@ -59,6 +60,8 @@ export async function sendThriftCall<Args, Result>(
     if (isHoldfastError(cause, 'HANDLER_MISSING'))
       throw missingHandler(subject, `${target.label}: ${errorText(cause)}`)
     if (!isSent) throwIfAborted(signal)
+    if (isSilent && connection?.isClosedByServer && (await needsServiceName(target, signal)))
+      throw serviceNameMissing(subject, target)
     const { code, message } = (cause ?? {}) as { code?: string; message?: string }
     const reason = `no answer from ${target.label}: ${message || code || 'aborted'}${remedies.join('')}`
     // Report the participant as unavailable only if waiting can help. Waiting cannot fix a wrong certificate,
