@@ -47,7 +47,7 @@ export async function startHoldfastSite(
     ttlMs: 1_500,
   })
   const worker = hf.worker([replication])
-  void worker.start() // the site accepts writes while it is cut off from the broker
+  await worker.start()
 
   return {
     async operate(operation) {
@@ -85,11 +85,13 @@ export async function startHoldfastSite(
         confirm,
       })
     }
-    const saw = (await replica.get(tx, name, key)).versions.map(nameOf)
+    const { versions, context } = await replica.get(tx, name, key)
+    const saw = versions.map(nameOf)
+    const options = name === 'cart' ? { confirm, context } : { confirm }
     const change =
       kind === 'delete'
-        ? await replica.delete(tx, name, key, { confirm })
-        : await replica.put(tx, name, key, { id }, { confirm })
+        ? await replica.delete(tx, name, key, options)
+        : await replica.put(tx, name, key, { id }, options)
     if (change === undefined) return undefined // nothing to delete
     await logOperation(tx, operation, { wrote: id, saw })
     return change

@@ -1,4 +1,3 @@
-import * as v from 'valibot'
 import { checkArguments, isFunction, isName, show } from '../core/validation/arguments.ts'
 import { resolveOptions } from '../core/validation/option-schemas.ts'
 import type { ReplicaId } from '../replication/crdt/index.ts'
@@ -41,7 +40,13 @@ import {
   readStaleness,
   type Staleness,
 } from '../replication/replica/status.ts'
-import { type Change, putRecord, updateRecord, WriteOptions } from '../replication/replica/write.ts'
+import {
+  type Change,
+  putRecord,
+  UpdateOptions,
+  updateRecord,
+  WriteOptions,
+} from '../replication/replica/write.ts'
 import { isHoldfast, splitTx } from '../store/orm/call-in.ts'
 import type { Store, Transaction } from '../store/store.ts'
 import type { Holdfast } from './holdfast.ts'
@@ -71,10 +76,11 @@ export interface RecordReplica<Tx, C extends Collections> {
   readonly id: ReplicaId
   readonly members: readonly ReplicaId[]
   /**
-   * Writes a record and publishes the change, both in `tx`. If you have no other writes, pass `hf`. The value replaces all stored versions. To
-   * replace only the versions from an earlier read, pass that read's `context`.
+   * Writes a record and publishes the change, both in `tx`. If you have no other writes, pass `hf`. With the `context` of an
+   * earlier read, the value replaces only the versions of that read. Without one, it replaces all stored versions.
    * @throws REPLICA_STALE_CONTEXT, REPLICA_BEHIND, REPLICA_SIBLINGS, PAYLOAD_INVALID: nothing was written;
-   * CONFIG_INVALID if the collection has a `Mergeable`, which only `update` can change
+   * CONFIG_INVALID if the collection has a `Mergeable`, which only `update` can change, or if a `multi-value` record
+   * exists and `context` is missing
    */
   put<Name extends PlainName<C>>(
     tx: Tx | AnyHoldfast,
@@ -90,6 +96,7 @@ export interface RecordReplica<Tx, C extends Collections> {
    * For a `Mergeable`, `change` receives the state, which is never undefined, and the name of the writer. Holdfast chooses
    * that name, so that no two changes get the same number, also after a restore.
    * @throws REPLICA_SIBLINGS if a `multi-value` record has several values; `get` them, and `put` their merge
+   * @throws PAYLOAD_INVALID if this member cannot read the record; `onUnreadable: 'replace'` discards the stored value
    * @throws CONFIG_INVALID if `change` writes the same record, or returns a counter, set or map that is not derived from its argument
    * @example
    * ```ts
@@ -102,11 +109,11 @@ export interface RecordReplica<Tx, C extends Collections> {
     collection: Name,
     key: string,
     change: ChangeOf<C, Name>,
-    options?: Omit<WriteOptions, 'context' | 'onStale'>,
+    options?: UpdateOptions,
   ): Promise<Change>
   /**
    * Deletes the versions that the writer has seen. Returns undefined if there is nothing to delete.
-   * @throws CONFIG_INVALID if the collection has a `Mergeable`
+   * @throws CONFIG_INVALID if the collection has a `Mergeable`, or if a `multi-value` record exists and `context` is missing
    */
   delete(
     tx: Tx | AnyHoldfast,
@@ -183,8 +190,6 @@ export interface RecordReplica<Tx, C extends Collections> {
   replication(options?: ReplicationOptions): ReplicationDefinition
 }
 
-const UpdateOptions = v.pick(WriteOptions, ['confirm'])
-
 /**
  * Returns this database's replica of a set of records. Members accept writes while they are cut off from each
  * other, and converge when they can exchange changes again. Each collection chooses how conflicts merge.
@@ -201,7 +206,7 @@ const UpdateOptions = v.pick(WriteOptions, ['confirm'])
  *   collections: { cart: defineCollection<string[]>({ merge: 'multi-value' }) },
  * })
  * await hf.worker([replica.replication({ peers: { tokyo: httpPeer({ url }) } })]).start()
- * await hf.transaction((tx) => replica.put(tx, 'cart', 'ada', ['soup']))
+ * await hf.transaction((tx) => replica.update(tx, 'cart', 'ada', (cart = []) => [...cart, 'soup']))
  * ```
  */
 export function createReplica<Tx, const C extends Collections>(

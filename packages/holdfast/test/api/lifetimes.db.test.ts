@@ -97,8 +97,8 @@ describe.each(inThisRun(storeKinds))('lifetimes on %s', (kind) => {
       await worker.stop()
     }
     await deploy(30 * DAY_MS)
-    await hf.transaction((tx) => replica.put(tx, 'cart', 'k', 1))
-    await hf.transaction((tx) => replica.delete(tx, 'cart', 'k'))
+    const { context } = await hf.transaction((tx) => replica.put(tx, 'cart', 'k', 1))
+    await hf.transaction((tx) => replica.delete(tx, 'cart', 'k', { context }))
     await deploy(1)
     const stranger = strangerOf(db)
     await advance(stranger, 40 * DAY_MS)

@@ -16,7 +16,7 @@ it('joins tx, runs alone with hf, and refuses undefined, another hf and hf insid
   const replica = createReplica(hf, {
     id: 'a',
     members: ['a', 'b'],
-    collections: { cart: defineCollection<number>({ merge: 'multi-value' }) },
+    collections: { cart: defineCollection<number>({ merge: 'last-writer-wins' }) },
   })
   const handle = await trip.start(hf, 0)
   await orders.publish(hf, 'paid', 1, { id: 'later', delayMs: 60_000 })

@@ -17,6 +17,6 @@ export type { FoundRecord, ReadOptions } from '../../replication/replica/read.ts
 export type { ReplicaOptions } from '../../replication/replica/replica-options.ts'
 export type { ReplicationOptions } from '../../replication/replica/replication-options.ts'
 export type { ReplicaStatus, Staleness } from '../../replication/replica/status.ts'
-export type { Change, WriteOptions } from '../../replication/replica/write.ts'
+export type { Change, UpdateOptions, WriteOptions } from '../../replication/replica/write.ts'
 export { createReplica, type RecordReplica, type ReplicationDefinition } from '../replica.ts'
 export type { ChangesTopic, RecordChanged } from '../replica-changes.ts'

@@ -74,8 +74,12 @@ const generalErrors = {
   },
   PAYLOAD_INVALID: {
     outcome: 'not-applied',
-    message: (d: { readonly subject: string; readonly issues: readonly PayloadIssue[] }) =>
-      `${d.subject}: ${d.issues.map(({ path, message }) => (path === '$' ? message : `${path}: ${message}`)).join('; ')}`,
+    message: (d: {
+      readonly subject: string
+      readonly issues: readonly PayloadIssue[]
+      readonly remedy?: string
+    }) =>
+      `${d.subject}: ${d.issues.map(({ path, message }) => (path === '$' ? message : `${path}: ${message}`)).join('; ')}${d.remedy === undefined ? '' : `; ${d.remedy}`}`,
     cause:
       'A value does not match its schema or cannot be encoded. `issues` lists the path and type of each invalid field, but never its ' +
       "value. `issues[n].detail` holds the schema library's message. That message may quote the value, so logs and JSON omit it.",

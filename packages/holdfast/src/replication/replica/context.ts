@@ -1,15 +1,15 @@
 import { HoldfastError } from '../../core/errors/errors.ts'
 import {
-  compareVectors,
   type Dot,
   decodeVector,
+  emptyVector,
   encodeVector,
-  mergeVectors,
+  includesDot,
   type VersionVector,
 } from '../crdt/index.ts'
 import { withDot } from '../crdt/version-vector.ts'
-import { isMergeable, type MergePolicy } from './policy.ts'
 import { hashRecordId, type RecordId, type RecordState } from './record-state.ts'
+import { floorOf } from './writer-name.ts'
 
 /** The writes of a record that a client has seen. */
 export interface ClientContext {
@@ -27,13 +27,17 @@ export function requiredBy({ past, own }: ClientContext): VersionVector {
 }
 
 /**
- * Returns the context of a client that has read `state`. A value that merges can have many writers, and a context
- * must fit into a header. Its live dots suffice, because each of its writes includes all earlier ones.
+ * Returns the context of a client that has read `state`. A record can have many writers, and a context must fit into
+ * a header. The live dots suffice, because a store that has a write also has all that this write has replaced.
  */
-export function contextOf({ context, alive }: RecordState, policy: MergePolicy): ClientContext {
-  return {
-    past: isMergeable(policy) ? new Map(alive.map(({ replica, count }) => [replica, count])) : context,
-  }
+export function contextOf({ alive }: RecordState): ClientContext {
+  return { past: new Map(alive.map(({ replica, count }) => [replica, count])) }
+}
+
+/** Returns the context of the client whose write `dot` has led to `state`. That write has replaced all that it had seen. */
+export function contextAfter({ alive }: RecordState, dot: Dot): ClientContext {
+  const hasGap = alive.some(({ replica, count }) => replica === dot.replica && count < dot.count)
+  return hasGap ? { past: emptyVector, own: dot } : { past: withDot(emptyVector, dot) }
 }
 
 /** Returns an opaque string that is valid in an ETag: `<hash of the record id>.<past>[.<own>]`, in base64url. */
@@ -60,34 +64,21 @@ export function decodeContext(record: RecordId, text: string): ClientContext {
 }
 
 /**
- * Checks whether the caller is up to date. `past` describes the writes seen by the caller, `local` the stored
- * writes, and `floors` the pruned writes.
- *
- * - `covers`: the caller has seen every stored write.
- * - `stale`: the caller has missed a write.
- * - `ahead`: the caller claims to know writes that have not arrived here. Such a context must be rejected,
- *   because a forged context could make the store discard future writes.
+ * Returns whether the caller claims to know writes that are neither stored nor pruned here. Such a context must be
+ * rejected, because a forged context could make the store discard future writes.
  */
-export function classifyContext(
-  past: VersionVector,
-  local: VersionVector,
-  floors: VersionVector,
-): 'covers' | 'stale' | 'ahead' {
-  const order = compareVectors(past, local)
-  if (order === 'equal') return 'covers'
-  if (order === 'before') return 'stale'
-  const reached = compareVectors(past, mergeVectors(local, floors))
-  if (reached === 'after' || reached === 'concurrent') return 'ahead'
-  return covers(past, local) ? 'covers' : 'stale'
+export function isAhead(past: VersionVector, { context }: RecordState, floors: VersionVector): boolean {
+  return [...past].some(
+    ([writer, count]) => count > Math.max(context.get(writer) ?? 0, floorOf(floors, writer)),
+  )
 }
 
 /**
- * Returns whether the caller has seen all stored writes. If the caller has seen a record that no longer has a
+ * Returns whether the caller has seen all stored versions. If the caller has seen a record that no longer has a
  * row, the result is false: the caller may have missed the deletion.
  */
-export function covers(past: VersionVector, local: VersionVector): boolean {
-  const order = compareVectors(past, local)
-  return order === 'equal' || (order === 'after' && local.size > 0)
+export function covers(past: VersionVector, { alive }: RecordState): boolean {
+  return alive.length === 0 ? past.size === 0 : alive.every((dot) => includesDot(past, dot))
 }
 
 function malformed(message: string): HoldfastError<'PAYLOAD_INVALID'> {

@@ -58,7 +58,7 @@ export async function listRecords(
       versions: [],
       error,
     }))
-    const context = encodeContext(id, contextOf(state, collection.merge))
+    const context = encodeContext(id, contextOf(state))
     records.push(guardValue(collection, { key: id.key, ...reading, context }))
   }
   return { records, next }

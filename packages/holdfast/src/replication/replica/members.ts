@@ -5,6 +5,7 @@ import { FOREVER_MS } from '../../core/validation/option-schemas.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import type { ReplicaId, VersionVector } from '../crdt/index.ts'
+import { floorOf, memberOf } from './writer-name.ts'
 
 /** The state of one peer. A field is null if the event has not happened or its time is unknown. */
 export interface PeerStatus {
@@ -62,12 +63,12 @@ export interface Membership {
 export async function storeSettings(
   tx: Transaction,
   { set, members }: Membership,
-  usesBroker: boolean,
-  maxAgeMs: number,
+  { usesBroker, maxAgeMs, maxSilenceMs }: { usesBroker: boolean; maxAgeMs: number; maxSilenceMs: number },
 ): Promise<void> {
   await tx.execute(
     sql`update ${tx.store.table('replica_member')}
-      set settings = ${JSON.stringify({ set, members })}, uses_broker = ${Number(usesBroker)},
+      set settings = ${JSON.stringify({ set, members, maxSilenceMs })}, uses_broker = ${Number(usesBroker)},
+        heard_at_ms = coalesce(heard_at_ms, ${tx.store.dialect.nowMs}),
         max_age_ms = ${Math.ceil(Math.min(maxAgeMs, FOREVER_MS))} where is_self = 1`,
   )
 }
@@ -77,10 +78,28 @@ export function storedMaxAgeMs({ table }: Store): Sql {
   return sql`(select max_age_ms from ${table('replica_member')} where is_self = 1)`
 }
 
-/** Returns the stored settings, or undefined if the store is not a replica. */
-export async function readMembership(
+export interface StoredSettings extends Membership {
+  readonly usesBroker: boolean
+  /** The time without an exchange after which the replica has a problem. Undefined before its first start. */
+  readonly maxSilenceMs?: number
+}
+
+/** Returns the time since the last exchange, or else since the first start, if it exceeds `maxSilenceMs`. */
+export async function readIsolatedMs(
   store: Store,
-): Promise<(Membership & { usesBroker: boolean }) | undefined> {
+  { members, maxSilenceMs }: StoredSettings,
+): Promise<number | undefined> {
+  if (maxSilenceMs === undefined || members.length === 1) return undefined
+  const [row] = await store.read<{ silent_ms: unknown }>(
+    sql`select ${store.dialect.nowMs} - max(case when is_self = 1 then heard_at_ms else pulled_at_ms end) as silent_ms
+      from ${store.table('replica_member')}`,
+  )
+  const silentMs = Number(row?.silent_ms)
+  return silentMs >= maxSilenceMs ? silentMs : undefined
+}
+
+/** Returns the stored settings, or undefined if the store is not a replica. */
+export async function readMembership(store: Store): Promise<StoredSettings | undefined> {
   const [row] = await store.read<{ replica: string; settings: string; uses_broker: unknown }>(
     sql`select replica, settings, uses_broker from ${store.table('replica_member')} where is_self = 1`,
   )
@@ -112,7 +131,7 @@ export async function isIdentified(on: Store | Transaction, { id, set }: Members
   return true
 }
 
-/** Returns the merged version vector of all pruned records, from the column `count_floor`. */
+/** Returns the highest pruned count of each member, under any of its writers' names. See `floorOf`. */
 export async function readFloors(on: Store | Transaction): Promise<VersionVector> {
   const store = 'store' in on ? on.store : on
   const rows = await on.query<{ replica: string; count_floor: unknown }>(
@@ -127,7 +146,9 @@ export async function readFloors(on: Store | Transaction): Promise<VersionVector
  */
 export async function raiseFloors(tx: Transaction, pruned: VersionVector): Promise<void> {
   const table = tx.store.table('replica_member')
-  for (const [replica, count] of [...pruned].sort(([a], [b]) => (a < b ? -1 : 1))) {
+  const floors = new Map<ReplicaId, number>()
+  for (const [writer, count] of pruned) floors.set(memberOf(writer), Math.max(count, floorOf(floors, writer)))
+  for (const [replica, count] of [...floors].sort(([a], [b]) => (a < b ? -1 : 1))) {
     await tx.execute(
       sql`insert into ${table} as member (replica, count_floor) values (${replica}, ${count})
         on conflict (replica) do update set count_floor = excluded.count_floor

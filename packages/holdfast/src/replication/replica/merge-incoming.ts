@@ -1,7 +1,7 @@
 import { sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { checkDrift } from '../crdt/hybrid-clock.ts'
-import { compareVectors, decodeHlcTimestamp, emptyVector, type VersionVector } from '../crdt/index.ts'
+import { decodeHlcTimestamp, emptyVector, type VersionVector } from '../crdt/index.ts'
 import { afterChange, type ChangeSettings, type SettledChange } from './after-change.ts'
 import { readFloors, storedMaxAgeMs } from './members.ts'
 import { settle } from './policy.ts'
@@ -17,7 +17,7 @@ import {
 import { mergeRecords, type RecordId, type RecordState } from './record-state.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 import { readValue } from './values.ts'
-import { isWriterOf } from './writer-name.ts'
+import { floorOf, memberOf } from './writer-name.ts'
 
 export interface IncomingState {
   readonly record: RecordId
@@ -148,7 +148,10 @@ async function mergeUnlocked(
  * keep restoring each other's pruned rows. The floors show whether a restore has lost it instead.
  */
 function wasPruned({ isPulledDeletion, state }: IncomingState, floors: VersionVector): boolean {
-  return isPulledDeletion === true && ['before', 'equal'].includes(compareVectors(state.context, floors))
+  return (
+    isPulledDeletion === true &&
+    [...state.context].every(([writer, count]) => count <= floorOf(floors, writer))
+  )
 }
 
 async function afterMerge(
@@ -209,7 +212,7 @@ async function warnOfUnreadable(
   }
   if (failures.length > 0)
     log.warn(
-      'received a record that this member cannot read; deploy code that accepts it, or write it again',
+      'received a record that this member cannot read; deploy code that accepts it, or replace it with the option onUnreadable of update()',
       { records: failures.length, ...failures[0] },
     )
 }
@@ -223,12 +226,12 @@ async function detectLostWrites(
   const raised = changes.flatMap(({ record, before, after }) =>
     [...after.context]
       .filter(
-        ([writer, count]) => isWriterOf(options.id, writer) && count > (before?.context.get(writer) ?? 0),
+        ([writer, count]) => memberOf(writer) === options.id && count > (before?.context.get(writer) ?? 0),
       )
       .map(([writer, count]) => ({ record, writer, count })),
   )
   if (raised.length === 0) return
   const floors = await readFloors(tx)
-  const lost = raised.find(({ writer, count }) => count > (floors.get(writer) ?? 0))
+  const lost = raised.find(({ writer, count }) => count > floorOf(floors, writer))
   if (lost !== undefined) onLostWrites(lost.record)
 }

@@ -5,7 +5,7 @@ import { abortSignal, durationMs, text } from '../../core/validation/option-sche
 import type { Store, Transaction } from '../../store/store.ts'
 import type { ReplicaId } from '../crdt/index.ts'
 import type { Collection } from './collection.ts'
-import { classifyContext, contextOf, decodeContext, encodeContext, requiredBy } from './context.ts'
+import { contextOf, decodeContext, encodeContext, isAhead, requiredBy } from './context.ts'
 import { readFloors } from './members.ts'
 import type { Reading } from './policy.ts'
 import { loadRecord } from './record-rows.ts'
@@ -46,7 +46,7 @@ export async function readLocalRecord(
     if (atLeast === undefined || atLeast === '' || (await hasReceived(on, record, state, atLeast))) {
       return guardValue(collection, {
         ...(await readValue(collection, state)),
-        context: encodeContext(record, contextOf(state, collection.merge)),
+        context: encodeContext(record, contextOf(state)),
       })
     }
     const leftMs = endMs - clock.monotonic()
@@ -75,6 +75,5 @@ export async function hasReceived(
   atLeast: string,
 ): Promise<boolean> {
   const past = requiredBy(decodeContext(record, atLeast))
-  if (classifyContext(past, state.context, new Map()) !== 'ahead') return true
-  return classifyContext(past, state.context, await readFloors(on)) !== 'ahead'
+  return !isAhead(past, state, new Map()) || !isAhead(past, state, await readFloors(on))
 }

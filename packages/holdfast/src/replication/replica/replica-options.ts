@@ -12,6 +12,7 @@ import {
 } from '../../core/validation/option-schemas.ts'
 import type { ReplicaId } from '../crdt/index.ts'
 import { type Collection, CollectionOptions, type Collections, resolveCollection } from './collection.ts'
+import { memberOf } from './writer-name.ts'
 
 export interface ReplicaOptions<C extends Collections> {
   /** The permanent, unique name of this store among the members. At most 60 characters. */
@@ -68,6 +69,10 @@ function schemaOf(id: ReplicaId, names: readonly string[]) {
     members: v.pipe(
       v.array(storedName(60), 'must be an array'),
       v.check((members) => new Set(members).size === members.length, 'must not name a replica twice'),
+      v.check(
+        (members) => members.every((member) => typeof member !== 'string' || memberOf(member) === member),
+        'must not have a name that ends with "~" and eight characters, like the name of a writer',
+      ),
       v.check((members) => members.includes(id), `must name all replicas, including ${show(id)}`),
     ),
     collections: v.pipe(

@@ -15,8 +15,11 @@ import type { PeerLink } from './peer-link.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 
 const ReplicationOptions = v.object({
-  /** Connects to the broker that delivers changes. Without one, members receive changes only in exchanges. */
-  broker: v.optional(functionOf<() => Broker>()),
+  /**
+   * Returns a broker, which delivers changes sooner than the next exchange. It does not replace exchanges, so the members
+   * still need `peers`. If the promise rejects, the function is called again later. Default: none.
+   */
+  broker: v.optional(functionOf<() => Broker | PromiseLike<Broker>>()),
   /**
    * Links to the members that this replica calls. An exchange works in both directions, so each pair of members
    * needs at most one link, and a member that is only called needs none. Default: none.

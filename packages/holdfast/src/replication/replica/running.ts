@@ -1,9 +1,11 @@
 import { randomUUID } from 'node:crypto'
 import { withInfoAsDebug } from '../../core/diagnostics/log.ts'
-import { aborted } from '../../core/time/abort.ts'
+import { isPermanent } from '../../core/errors/errors.ts'
+import { aborted, orAbort } from '../../core/time/abort.ts'
 import { checkArguments, hasMethods } from '../../core/validation/arguments.ts'
 import { defaultsOf, TIMER_MAX_MS } from '../../core/validation/option-schemas.ts'
 import type { Broker } from '../../messaging/broker/broker.ts'
+import { passLog } from '../../messaging/broker/broker-log.ts'
 import { type Consumer, type ConsumerStats, createConsumer } from '../../messaging/inbox/consumer.ts'
 import { ConsumerOptions } from '../../messaging/inbox/consumer-options.ts'
 import { readBacklog } from '../../messaging/outbox/publish-statements.ts'
@@ -38,14 +40,16 @@ export interface RunningStats {
 
 /** Sends and receives changes, and exchanges records with peers. Opens its own broker, and closes it in `stop`. */
 export class RunningReplica implements Background {
-  /** Resolves when the relay and the consumer are ready, even if no peer is reachable. */
+  /** Resolves when the store is ready, even if neither a peer nor the broker is reachable. */
   readonly ready: Promise<void>
   readonly #part: Background
   readonly #replica: LocalReplica
   readonly #given: ResolvedReplication
-  readonly #broker: Broker | undefined
+  /** The result of the latest call of the option `broker`. */
+  #broker: Promise<Broker> | undefined
   /** Aborts calls of `pull()` when the replica stops. */
   readonly #ended = new AbortController()
+  #isBrokerOpen = false
   #relay: Relay | undefined
   #consumer: Consumer | undefined
   #pulls = 0
@@ -54,26 +58,11 @@ export class RunningReplica implements Background {
   constructor(replica: LocalReplica, given: ResolvedReplication) {
     this.#replica = replica
     this.#given = given
-    this.#broker = given.broker?.()
-    if (given.broker !== undefined)
-      checkArguments(
-        'replica.replication',
-        hasMethods(
-          'the result of broker()',
-          this.#broker,
-          'a broker',
-          'publish',
-          'subscribe',
-          'partitionsOf',
-        ),
-      )
+    if (given.broker !== undefined) this.#broker = this.#openBroker()
     const { id, log } = replica.options
     const about = { name: 'replica', fields: { replica: id }, clock: replica.store.clock, log }
     this.#part = new BackgroundPart({ ...about, drainTimeoutMs: 10_000 }, (life) => this.#run(life))
-    this.ready = this.#part.ready.then(async () => {
-      await Promise.all([this.#relay?.ready, this.#consumer?.ready])
-    })
-    this.ready.catch(() => {}) // the error has already been logged
+    this.ready = this.#part.ready
     const end = (): void => this.#ended.abort(new DOMException('the replica was stopped', 'AbortError'))
     this.#part.done.then(end, end)
   }
@@ -86,12 +75,14 @@ export class RunningReplica implements Background {
     this.#part.start()
   }
 
-  /** Returns the health of the replica, or of its relay or consumer if one of them is not working. */
+  /** The replica is `waiting` until its relay and its consumer work too. */
   health(): Health {
     const own = this.#part.health()
-    const [relay, consumer] = [this.#relay?.health(), this.#consumer?.health()]
-    if (own.state !== 'working') return own
-    return [relay, consumer].find((health) => health !== undefined && health.state !== 'working') ?? own
+    if (own.state !== 'working' || this.#broker === undefined) return own
+    if (this.#relay === undefined) return { ...own, state: 'waiting' }
+    const part =
+      [this.#relay.health(), this.#consumer?.health()].find((one) => one?.state !== 'working') ?? own
+    return part.state === 'starting' ? { ...part, state: 'waiting' } : part
   }
 
   pull(peer: ReplicaId): Promise<PullReport> {
@@ -122,50 +113,103 @@ export class RunningReplica implements Background {
   }
 
   stop(options?: { readonly drainTimeoutMs?: number }): Promise<void> {
-    return this.#part.stop(options).finally(() => this.#broker?.close())
+    return this.#part.stop(options).finally(() => this.#closeBroker())
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.stop()
   }
 
+  /** A function that returns something else without a promise fails the start. */
+  #openBroker(): Promise<Broker> {
+    const check = (broker: Broker): Broker => {
+      checkArguments(
+        'replica.replication',
+        hasMethods('the result of broker()', broker, 'a broker', 'publish', 'subscribe', 'partitionsOf'),
+      )
+      passLog(broker, this.#replica.options.log)
+      this.#isBrokerOpen = true
+      return broker
+    }
+    const result = this.#given.broker?.() as Broker | PromiseLike<Broker>
+    const opening =
+      'then' in Object(result)
+        ? Promise.resolve(result).then(check)
+        : Promise.resolve(check(result as Broker))
+    opening.catch(() => {}) // `#connect` reports the error
+    return opening
+  }
+
+  /** Does not wait for a broker that is still connecting. It is closed when it arrives. */
+  async #closeBroker(): Promise<void> {
+    const closing = this.#broker?.then((broker) => broker.close())
+    if (this.#isBrokerOpen) await closing
+    else closing?.catch(() => {})
+  }
+
+  /** Returns undefined if the replica stops first. */
+  async #connect(life: Life): Promise<Broker | undefined> {
+    const activity = life.activity('connect to the broker')
+    while (!life.stopping.aborted) {
+      try {
+        if (activity.failures > 0) this.#broker = this.#openBroker()
+        const broker = await orAbort(this.#broker as Promise<Broker>, life.stopping)
+        activity.succeeded()
+        return broker
+      } catch (error) {
+        if (life.stopping.aborted) break
+        if (isPermanent(error)) throw error
+        await life.clock.sleep(activity.failed(error), life.stopping).catch(() => {})
+      }
+    }
+    return undefined
+  }
+
+  async #useBroker(life: Life): Promise<void> {
+    const broker = await this.#connect(life)
+    if (broker === undefined) return
+    const messages = this.#startMessages(broker)
+    await runTogether(
+      life,
+      (inner) => runWithin(inner, messages),
+      periodic('send a heartbeat', this.#given.heartbeatIntervalMs, (signal) => this.#pulse(broker, signal)),
+    )
+  }
+
   async #run(life: Life): Promise<void> {
     const { store, options } = this.#replica
+    const { peers, pullIntervalMs, maxMessageAgeMs: maxAgeMs } = this.#given
+    const usesBroker = this.#broker !== undefined
     await store.transaction(
       async (tx) => {
         await this.#replica.identify(tx)
-        await storeSettings(tx, options, this.#broker !== undefined, this.#given.maxMessageAgeMs)
+        await storeSettings(tx, options, { usesBroker, maxAgeMs, maxSilenceMs: this.#maxSilenceMs })
         await forgetCompleteMembers(tx)
       },
       { signal: life.stopping, timeoutMs: START_TIMEOUT_MS },
     )
-    const broker = this.#broker
-    const { peers, pullIntervalMs, heartbeatIntervalMs } = this.#given
     const tasks = Object.keys(peers).map((peer) =>
       periodic(`exchange records with ${peer}`, pullIntervalMs, (signal) => this.#pull(peer, signal)),
     )
-    tasks.push(periodic('discard future times', PRUNE_MS, () => deleteFutureInstants(store)))
-    if (broker !== undefined) {
-      const messages = this.#startMessages(broker)
-      tasks.push(
-        (inner) => runWithin(inner, messages),
-        periodic('send a heartbeat', heartbeatIntervalMs, (signal) => this.#pulse(broker, signal)),
-      )
-    } else {
-      tasks.push(
-        periodic('discard changes', PRUNE_MS, (signal) => this.#discardChanges(signal)),
-        (inner) => this.#watchDelivery(inner),
-      )
-    }
+    tasks.push(
+      periodic('discard future times', PRUNE_MS, () => deleteFutureInstants(store)),
+      (inner) => this.#watchDelivery(inner),
+      usesBroker
+        ? (inner) => this.#useBroker(inner)
+        : periodic('discard changes', PRUNE_MS, (signal) => this.#discardChanges(signal)),
+    )
     life.started()
     await runTogether(life, ...tasks)
   }
 
-  /** Keeps the replica `waiting` while no other member gets its writes: nobody calls, or a peer hangs or refuses them. */
+  /**
+   * Keeps the replica `waiting` while it completes no exchange: nobody calls, or a peer hangs or refuses its writes.
+   * Messages do not count, because a broker does not have the records from before a member has joined.
+   */
   #watchDelivery(life: Life): Promise<void> {
     const { store, options } = this.#replica
-    const intervalMs = Math.max(this.#given.pullIntervalMs, DELIVERY_INTERVAL_MIN_MS)
-    const limitMs = intervalMs * SILENT_INTERVALS_MAX
+    const limitMs = this.#maxSilenceMs
+    const intervalMs = limitMs / SILENT_INTERVALS_MAX
     let delivered = ''
     let deliveredAtMs = life.clock.monotonic()
     return every(
@@ -176,7 +220,7 @@ export class RunningReplica implements Background {
         if (current !== delivered) [delivered, deliveredAtMs] = [current, life.clock.monotonic()]
         if (options.members.length === 1 || life.clock.monotonic() - deliveredAtMs < limitMs) return
         throw new Error(
-          `no member has received all writes of this replica for ${limitMs} ms; check the option peers of all members, and their logs`,
+          `no member has received all writes of this replica in an exchange for ${limitMs} ms; check the option peers of all members, and their logs`,
         )
       },
     )
@@ -236,6 +280,10 @@ export class RunningReplica implements Background {
     if (!(await isLeft())) return
     await using _relay = this.#startRelay(NO_BROKER)
     while (await isLeft()) await store.clock.sleep(200, signal)
+  }
+
+  get #maxSilenceMs(): number {
+    return Math.max(this.#given.pullIntervalMs, DELIVERY_INTERVAL_MIN_MS) * SILENT_INTERVALS_MAX
   }
 
   /** Without peers, no exchange may ever fetch the record of a message that is too old. See also `isTooOld`. */

@@ -12,12 +12,12 @@ export const CONFLICT_RETENTION_MS = 30 * 86_400_000
  * - `key_hash`, `digest`: the hashes that exchanges compare (see `digestOf`)
  * - `retention_ms`: of a deleted record, the replica's `max_age_ms` at the deletion
  *
- * `replica_epoch` exists only on SQLite. It has one row per process that changes values that merge (see writer-name.ts).
+ * `replica_epoch` exists only on SQLite. It has one row per process that writes under a writer's name (see writer-name.ts).
  *
  * `replica_member` has one row per member.
  * - `settings`, `uses_broker`, `max_age_ms`: only in this store's own row (see `storeSettings`)
  * - `count_floor`: the member's highest count in any record that this store has pruned
- * - `heard_at_ms`: the last contact with the member
+ * - `heard_at_ms`: the last contact with the member. In this store's own row, its first start
  * - `pulled_at_ms`: this store has every write that the member had at this time
  * - `has_ours_at_ms`: the member has every write that this store had at this time
  * - `has_all_at_ms`: the member has every write that any member had at this time

@@ -4,7 +4,7 @@
  */
 
 import { isDeepStrictEqual } from 'node:util'
-import { HoldfastError } from '../../core/errors/errors.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { encodeJson } from '../../core/validation/json.ts'
 import { checkSchema } from '../../core/validation/standard-schema.ts'
 import { toCheckedJson } from '../../messaging/checked-json.ts'
@@ -17,7 +17,6 @@ import {
   latest,
   type Reading,
   type RecordVersion,
-  readRecord,
   versionsOf,
 } from './policy.ts'
 import type { RecordState } from './record-state.ts'
@@ -58,9 +57,33 @@ export async function readInput(collection: Collection, state: RecordState): Pro
 }
 
 /** @throws PAYLOAD_INVALID if a version that the policy needs is invalid here; REPLICA_MERGE_FAILED */
-export async function readValue({ name, merge, schema }: Collection, state: RecordState): Promise<Reading> {
-  if (schema === undefined) return readRecord(state, merge)
-  const stored = versionsOf(state, merge)
+export async function readValue(collection: Collection, state: RecordState): Promise<Reading> {
+  const versions = await readVersions(collection, state).catch((error: unknown) => {
+    if (!isHoldfastError(error, 'PAYLOAD_INVALID')) throw error
+    const remedy = "to discard the stored value, call update() with { onUnreadable: 'replace' }"
+    throw new HoldfastError('PAYLOAD_INVALID', { ...error.details, remedy }, { cause: error.cause })
+  })
+  return applyPolicy(versions, collection.merge)
+}
+
+/** Removes the versions that keep this member from reading the record. */
+export async function withoutUnreadable(collection: Collection, state: RecordState): Promise<RecordState> {
+  const isReadable = (alive: RecordState['alive']) =>
+    readVersions(collection, { ...state, alive }).then(
+      () => true,
+      (error: unknown) => (isHoldfastError(error, 'PAYLOAD_INVALID') ? false : Promise.reject(error)),
+    )
+  if (await isReadable(state.alive)) return state
+  // Under `last-writer-wins`, the other versions have lost, and must not return.
+  const candidates = collection.merge === 'last-writer-wins' ? [] : state.alive
+  const verdicts = await Promise.all(candidates.map((dot) => isReadable([dot])))
+  return { ...state, alive: candidates.filter((_, index) => verdicts[index]) }
+}
+
+async function readVersions(collection: Collection, state: RecordState): Promise<RecordVersion[]> {
+  const { name, merge, schema } = collection
+  const stored = decodeVersions(collection, state)
+  if (schema === undefined) return stored
   const versions: RecordVersion[] = []
   for (const version of stored) {
     try {
@@ -74,5 +97,16 @@ export async function readValue({ name, merge, schema }: Collection, state: Reco
       versions.push({ ...version, value: undefined })
     }
   }
-  return applyPolicy(versions, merge)
+  return versions
+}
+
+/** The `decode` of a custom `Mergeable` can throw any error. */
+function decodeVersions({ name, merge }: Collection, state: RecordState): RecordVersion[] {
+  try {
+    return versionsOf(state, merge)
+  } catch (cause) {
+    if (isHoldfastError(cause, 'PAYLOAD_INVALID')) throw cause
+    const issues = [{ path: '$', message: 'decode() has thrown' }]
+    throw new HoldfastError('PAYLOAD_INVALID', { subject: `value of "${name}"`, issues }, { cause })
+  }
 }

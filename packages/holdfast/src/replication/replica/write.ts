@@ -7,21 +7,20 @@ import type { Outbox } from '../../messaging/outbox/outbox.ts'
 import type { Transaction } from '../../store/store.ts'
 import { decodeHlcTimestamp, emptyVector, type Mergeable, type ReplicaId } from '../crdt/index.ts'
 import { lend } from '../crdt/lent-state.ts'
-import { withDot } from '../crdt/version-vector.ts'
 import { afterChange, type ChangeSettings } from './after-change.ts'
 import type { Collection } from './collection.ts'
 import {
   type ClientContext,
-  classifyContext,
-  contextOf,
+  contextAfter,
   covers,
   decodeContext,
   encodeContext,
+  isAhead,
   requiredBy,
 } from './context.ts'
 import { readFloors, readWriteState } from './members.ts'
 import { encodeReplicaMessage, topicOf } from './message.ts'
-import { isMergeable, readRecord, recordExists, settle } from './policy.ts'
+import { isMergeable, recordExists, settle } from './policy.ts'
 import { changeRecord, changeRecordOnce } from './record-rows.ts'
 import {
   hashRecordId,
@@ -31,11 +30,14 @@ import {
   recordState,
   writeRecord,
 } from './record-state.ts'
-import { encodeValue, readInput } from './values.ts'
-import { nameWriter } from './writer-name.ts'
+import { encodeValue, readInput, readValue, withoutUnreadable } from './values.ts'
+import { memberOf, nameWriter } from './writer-name.ts'
 
 export const WriteOptions = v.object({
-  /** The `context` from your last read or write of this record. Default: the record's current context. */
+  /**
+   * The `context` from your last read or write of this record. A `multi-value` record that exists needs it.
+   * Default: the record's current context.
+   */
   context: v.optional(text),
   /**
    * Asks the members to acknowledge the change over the broker. `confirmed` needs this only for members to which
@@ -46,6 +48,17 @@ export const WriteOptions = v.object({
   onStale: v.optional(oneOf('refuse', 'sibling')),
 })
 export type WriteOptions = v.InferInput<typeof WriteOptions>
+
+export const UpdateOptions = v.object({
+  /** As for `put`. Default false. */
+  confirm: WriteOptions.entries.confirm,
+  /**
+   * With `replace`, the versions that do not fit this member's schema or `Mergeable` are discarded at all members. If no
+   * other version is left, `change` receives what it receives for a new record. Default `refuse`.
+   */
+  onUnreadable: v.optional(oneOf('refuse', 'replace')),
+})
+export type UpdateOptions = v.InferInput<typeof UpdateOptions>
 
 /** The result of a write. It becomes durable when the caller's transaction commits. */
 export interface Change extends RecordId {
@@ -62,7 +75,7 @@ interface ReplicaWriter extends ChangeSettings {
 interface Write {
   readonly collection: Collection
   readonly record: RecordId
-  readonly given: WriteOptions
+  readonly given: WriteOptions & UpdateOptions
 }
 
 /** The application's function in `update`. Only a value that merges has a writer. */
@@ -89,7 +102,8 @@ export async function putRecord(
       throw new HoldfastError('REPLICA_STALE_CONTEXT', { collection: collection.name })
     const encoded =
       value === undefined ? undefined : { json: await encodeValue(collection, value, maxPayloadBytes) }
-    planned = await plan(replica, tx, collection, { local, seen, writer: id, value: encoded })
+    const writer = await writerFor(tx, id, collection)
+    planned = await plan(replica, tx, collection, { local, seen, writer, value: encoded })
     return planned.after
   })
   return planned && announce(replica, tx, write, before, planned)
@@ -103,15 +117,16 @@ export async function updateRecord(
   change: ChangeValue,
 ): Promise<Change> {
   const { id, maxPayloadBytes } = replica.options
-  const { collection, record } = write
+  const { collection, record, given } = write
   const { merge } = collection
   let planned: Planned | undefined
   const before = await changeRecordOnce(tx, record, async (local) => {
-    const writer = isMergeable(merge) ? await nameWriter(tx, id) : id
+    const writer = await writerFor(tx, id, collection)
+    const readable = given.onUnreadable === 'replace' ? await withoutUnreadable(collection, local) : local
     const { value, maxBytes } = isMergeable(merge)
-      ? await changeMergeable(merge, { local, writer, maxPayloadBytes }, change)
+      ? await changeMergeable(collection, merge, { local: readable, writer, maxPayloadBytes }, change)
       : {
-          value: returned(await change((await readInput(collection, local)) as never, undefined as never)),
+          value: returned(await change((await readInput(collection, readable)) as never, undefined as never)),
           maxBytes: maxPayloadBytes,
         }
     const json = await encodeValue(collection, value, maxBytes)
@@ -126,19 +141,25 @@ export async function updateRecord(
   return announce(replica, tx, write, before, planned as Planned)
 }
 
+/** Under `last-writer-wins`, a new write would win against a lost write anyway. */
+async function writerFor(tx: Transaction, member: ReplicaId, { merge }: Collection): Promise<ReplicaId> {
+  return merge === 'last-writer-wins' ? member : nameWriter(tx, member)
+}
+
 /** Also returns the size limit. Merges can make a value larger than `maxPayloadBytes`, and it must then be able to shrink. */
 async function changeMergeable<S>(
+  collection: Collection,
   kind: Mergeable<S>,
   { local, writer, maxPayloadBytes }: { local: RecordState; writer: ReplicaId; maxPayloadBytes: number },
   change: ChangeValue,
 ): Promise<{ value: S; maxBytes: number }> {
   // Each call decodes the state again, because a function may change its argument.
-  const read = (): S => {
-    const { exists, value } = readRecord(local, kind)
+  const read = async (): Promise<S> => {
+    const { exists, value } = await readValue(collection, local)
     return exists ? (value as S) : kind.decode(JSON.parse(JSON.stringify(kind.encode(kind.empty))))
   }
-  const stored = read()
-  using loan = lend('replica.update', kind, read(), writer)
+  const stored = await read()
+  using loan = lend('replica.update', kind, await read(), writer)
   const changed = loan.accept(returned(await change(loan.state as never, writer as never)) as S)
   const storedBytes = Buffer.byteLength(JSON.stringify(kind.encode(stored)))
   const room = local.context.has(writer) ? 0 : WRITER_BYTES
@@ -173,15 +194,24 @@ async function plan(
   const { id: replica, maxDriftMs } = options
   const { countFloor, usesBroker } = await readWriteState(tx, replica)
   const nowMs = tx.store.clock.now()
-  const concurrent = writeRecord(local, { ...seen, replica, writer, nowMs, value, countFloor, maxDriftMs })
+  // The context becomes part of the record, so a client must not be able to add writers' names to it.
+  const past = new Map([...seen.past].filter(([name]) => local.context.has(name) || memberOf(name) === name))
+  const concurrent = writeRecord(local, {
+    ...seen,
+    past,
+    replica,
+    writer,
+    nowMs,
+    value,
+    countFloor,
+    maxDriftMs,
+  })
   const dot = concurrent.alive.findLast((one) => one.replica === writer) as RecordState['alive'][number]
-  const hasGap = (seen.past.get(writer) ?? 0) < (local.context.get(writer) ?? 0)
-  const context = hasGap ? { past: seen.past, own: dot } : { past: withDot(seen.past, dot) }
   return {
     concurrent,
     after: settle(concurrent, merge),
     at: decodeHlcTimestamp(dot.value.at),
-    context: isMergeable(merge) ? contextOf(concurrent, merge) : context,
+    context: contextAfter(concurrent, dot),
     usesBroker,
   }
 }
@@ -214,19 +244,27 @@ async function announce(
   return { id, replica: options.id, ...record, context: encodeContext(record, context) }
 }
 
-/** Returns the writer's context. @throws REPLICA_BEHIND, REPLICA_STALE_CONTEXT, REPLICA_SIBLINGS */
+/** Returns the writer's context. @throws CONFIG_INVALID, REPLICA_BEHIND, REPLICA_STALE_CONTEXT, REPLICA_SIBLINGS */
 async function checkWriterContext(
   tx: Transaction,
   { collection, record, given }: Write,
   local: RecordState,
   replica: ReplicaId,
 ): Promise<ClientContext> {
-  if (given.context === undefined) return { past: local.context }
+  if (given.context === undefined) {
+    checkArguments(
+      `record of "${collection.name}"`,
+      collection.merge !== 'multi-value' ||
+        isTombstone(local) ||
+        'it exists, and a multi-value write replaces only what you have read; pass the context of get(), or use update()',
+    )
+    return { past: local.context }
+  }
   const seen = given.context === '' ? { past: emptyVector } : decodeContext(record, given.context)
   const floors = await readFloors(tx)
-  if (classifyContext(requiredBy(seen), local.context, floors) === 'ahead')
+  if (isAhead(requiredBy(seen), local, floors))
     throw new HoldfastError('REPLICA_BEHIND', { collection: collection.name, replica })
-  if (classifyContext(seen.past, local.context, floors) === 'stale' || seen.own !== undefined) {
+  if (!covers(seen.past, local) || seen.own !== undefined) {
     if ((given.onStale ?? collection.onStale) === 'refuse')
       throw new HoldfastError('REPLICA_STALE_CONTEXT', { collection: collection.name })
     if (local.alive.length >= collection.maxSiblings)
@@ -240,6 +278,6 @@ async function checkWriterContext(
 
 /** True if the record was deleted after the writer read it. The write must not undo that deletion. */
 function missesDeletion(seen: ClientContext, local: RecordState, { merge }: Collection): boolean {
-  if (requiredBy(seen).size === 0 || covers(requiredBy(seen), local.context)) return false
+  if (requiredBy(seen).size === 0 || covers(requiredBy(seen), local)) return false
   return !recordExists(local, merge)
 }

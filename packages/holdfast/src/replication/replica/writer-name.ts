@@ -1,8 +1,9 @@
 /**
- * The name under which a store changes values that merge.
+ * The name under which a store writes records, except under `last-writer-wins`.
  *
- * Such a value numbers its changes per writer, and takes the next number from the stored state. A store that has
+ * A value that merges numbers its changes per writer, and takes the next number from the stored state. A store that has
  * gone back in time would give a new change the number of a lost change, and a merge would drop one of the two.
+ * Likewise, a record's vector would claim that a new write has seen all earlier writes of its name, and so erase a lost one.
  *
  * Invariant: a name is used only while the store has every change that was committed under it. Every name stays
  * in the values that it has changed, so a name must also last as long as possible.
@@ -19,7 +20,7 @@ import { namesOf } from '../../store/migrations/ddl.ts'
 import { wakeAfter } from '../../store/orm/call-in.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
-import type { ReplicaId } from '../crdt/index.ts'
+import type { ReplicaId, VersionVector } from '../crdt/index.ts'
 
 /** Returns the name for one change in `tx`, such as `berlin~Zk3v9QxA`. */
 export async function nameWriter(tx: Transaction, member: ReplicaId): Promise<ReplicaId> {
@@ -27,8 +28,14 @@ export async function nameWriter(tx: Transaction, member: ReplicaId): Promise<Re
   return `${member}~${createHash('sha256').update(epoch).digest('base64url').slice(0, 8)}`
 }
 
-export function isWriterOf(member: ReplicaId, writer: ReplicaId): boolean {
-  return writer === member || writer.slice(0, -8) === `${member}~`
+/** Returns the member that has a writer's name. A member's own id is returned unchanged. */
+export function memberOf(writer: ReplicaId): ReplicaId {
+  return writer.replace(/~[\w-]{8}$/, '')
+}
+
+/** Returns the count up to which writes of this name may have been pruned. All names of a member count by one clock. */
+export function floorOf(floors: VersionVector, writer: ReplicaId): number {
+  return floors.get(memberOf(writer)) ?? 0
 }
 
 /**

@@ -259,10 +259,10 @@ describe('a pull', () => {
     const { office, shop } = await openBoth('postgres', { cart: { merge: 'multi-value' } })
     for (const key of ['free', 'locked']) await shop.put('cart', key, 1)
     await office.pull(shop)
-    for (const key of ['free', 'locked']) await shop.put('cart', key, 2)
+    for (const key of ['free', 'locked']) await shop.replica.update(shop.hf, 'cart', key, () => 2)
     let isLocked = false
     const locking = office.hf.transaction(async (tx) => {
-      await office.replica.put(tx, 'cart', 'locked', 3)
+      await office.replica.update(tx, 'cart', 'locked', () => 3)
       isLocked = true
       await until(async () => (await office.replica.get(tx, 'cart', 'free')).value === 2)
     })

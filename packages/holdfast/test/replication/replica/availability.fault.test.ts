@@ -4,7 +4,7 @@ import type { StoreKind } from '#support/stores'
 import { freshStore } from '#support/stores'
 import { until } from '#support/wait'
 import { memoryBroker, seededRandom } from '../../../src/api/testing/index.ts'
-import { MEMBERS, type Member, openSite, type Site, siteOf } from './world.ts'
+import { MEMBERS, type Member, openSite, replace, type Site, siteOf } from './world.ts'
 
 const KINDS: readonly StoreKind[] = ['sqlite', 'postgres']
 
@@ -104,7 +104,7 @@ it('a replica logs an error if its store has lost its own writes', async () => {
   await using paris = await openSite('paris', 'sqlite')
   await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k', ['before']))
   for (const message of await berlin.sent()) await paris.receive(message)
-  await paris.store.transaction((tx) => paris.replica.put(tx, 'cart', 'k', ['there']))
+  await replace(paris, 'cart', 'k', ['there'])
   await berlin.store.execute('delete from holdfast_replica_record') // simulates restoring an older backup
   const [change] = await paris.sent()
   await berlin.receive(change)

@@ -155,8 +155,9 @@ class Campaign {
     },
   ) {
     const { policy, key, id, deletes, amount, context } = op
-    return store.transaction((tx) => {
-      const options = context === undefined ? {} : { context }
+    return store.transaction(async (tx) => {
+      const options =
+        policy === 'cart' ? { context: context ?? (await replica.get(tx, policy, key)).context } : {}
       if (deletes && policy !== 'stock') return replica.delete(tx, policy, key, options)
       switch (policy) {
         case 'customer':

@@ -14,7 +14,7 @@ import { identify, storeSettings } from '../../../src/replication/replica/member
 import { PRUNE_MARGIN_MS } from '../../../src/replication/replica/prune.ts'
 import { resolveReplicaOptions } from '../../../src/replication/replica/replica-options.ts'
 import { expectedReading, Model, type Op } from './model.ts'
-import { COLLECTIONS, type Site, siteOf } from './world.ts'
+import { COLLECTIONS, replace, type Site, siteOf } from './world.ts'
 
 const KEYS = ['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h']
 
@@ -36,7 +36,11 @@ export async function runMembershipCampaign({ seed, operations }: { seed: number
     for (const site of sites)
       await site.store.transaction(async (tx) => {
         await identify(tx, optionsOf(site))
-        await storeSettings(tx, optionsOf(site), false, -PRUNE_MARGIN_MS)
+        await storeSettings(tx, optionsOf(site), {
+          usesBroker: false,
+          maxAgeMs: -PRUNE_MARGIN_MS,
+          maxSilenceMs: 30_000,
+        })
       })
   }
   async function join(): Promise<void> {
@@ -73,10 +77,8 @@ export async function runMembershipCampaign({ seed, operations }: { seed: number
 
   async function write(site: Site, other: Site, id: string): Promise<void> {
     const [key, deleted] = [pick(KEYS), random() < 0.5]
-    const { store, replica } = site
-    const change = await store.transaction((tx) =>
-      deleted ? replica.delete(tx, 'cart', key) : replica.put(tx, 'cart', key, [id]),
-    )
+    const { replica } = site
+    const change = await replace(site, 'cart', key, deleted ? undefined : [id])
     if (change === undefined) return
     const op: Op = { id, site: site.id, record: key, deleted, stamp: '', amount: 0 }
     model.write(op, new Set(model.known(site.id, key)))

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { fc } from '#support/random/fast-check'
-import { classifyContext, decodeContext, encodeContext } from '../../../src/replication/replica/context.ts'
+import { covers, decodeContext, encodeContext, isAhead } from '../../../src/replication/replica/context.ts'
 import { readRecord } from '../../../src/replication/replica/policy.ts'
 import { type RecordState, recordState, writeRecord } from '../../../src/replication/replica/record-state.ts'
 
@@ -129,11 +129,14 @@ describe('a context', () => {
     [{ a: 3 }, { a: 2 }, {}, 'ahead'],
     [{ a: 1, b: 1 }, { a: 2 }, {}, 'ahead'],
     [{ a: 3 }, {}, { a: 3 }, 'stale'],
+    [{ 'a~Zk3v9QxA': 3 }, {}, { a: 3 }, 'stale'],
+    [{ 'a~Zk3v9QxA': 4 }, {}, { a: 3 }, 'ahead'],
     [{ a: 1, b: 1 }, { a: 2 }, { b: 4 }, 'stale'],
   ])('%j with stored context %j and floors %j is classified as %s', (past, here, floors, wanted) => {
     const vector = (counts: Record<string, number>) => new Map(Object.entries(counts))
-    expect(classifyContext(vector(past as never), vector(here as never), vector(floors as never))).toBe(
-      wanted,
-    )
+    const [seen, context] = [vector(past as never), vector(here as never)]
+    const alive = [...context].map(([replica, count]) => ({ replica, count, value: { at: '', value: 1 } }))
+    const known = covers(seen, { context, alive }) ? 'covers' : 'stale'
+    expect(isAhead(seen, { context, alive }, vector(floors as never)) ? 'ahead' : known).toBe(wanted)
   })
 })

@@ -4,7 +4,7 @@ import { freshStore, inThisRun, storeKinds } from '#support/stores'
 import { until } from '#support/wait'
 import { createReplica } from '../../../src/api/replica.ts'
 import { pnCounter } from '../../../src/replication/crdt/index.ts'
-import { COLLECTIONS, type Member, openSite, type Site } from './world.ts'
+import { COLLECTIONS, type Member, openSite, replace, type Site } from './world.ts'
 
 /** Waits until the clock advances, so that the next write has a later stamp. */
 async function nextMillisecond(): Promise<void> {
@@ -152,13 +152,11 @@ describe.each(inThisRun(storeKinds))('a replica on %s', (kind) => {
     }
     await exchange(berlin, paris)
     for (const name of ['customer', 'cart'] as const) {
-      await berlin.store.transaction((tx) =>
-        berlin.replica.put(tx, name, 'x', (name === 'cart' ? ['kept'] : { name: 'y' }) as never),
-      )
+      await replace(berlin, name, 'x', name === 'cart' ? ['kept'] : { name: 'y' })
     }
     await nextMillisecond()
     for (const name of ['customer', 'cart'] as const) {
-      await paris.store.transaction((tx) => paris.replica.delete(tx, name, 'x'))
+      await replace(paris, name, 'x')
     }
     await exchange(berlin, paris)
     for (const { replica } of [berlin, paris]) {

@@ -6,7 +6,7 @@ import { until } from '#support/wait'
 import { createCleanup } from '../../../src/admin/tables/cleanup.ts'
 import { memoryBroker } from '../../../src/api/testing/index.ts'
 import { decodeContext, encodeContext } from '../../../src/replication/replica/context.ts'
-import { openSite, pulledBy, type Site } from './world.ts'
+import { openSite, pulledBy, replace, type Site } from './world.ts'
 
 const links = (...sites: readonly Site[]) => Object.fromEntries(sites.map((site) => [site.id, site.link]))
 
@@ -64,7 +64,7 @@ describe.each(inThisRun(storeKinds))('a running replica on %s', (kind) => {
     for (let i = 0; i < 30; i++) {
       await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', `k${i}`, [`${i}`]))
     }
-    await berlin.store.transaction((tx) => berlin.replica.delete(tx, 'cart', 'k0'))
+    await replace(berlin, 'cart', 'k0')
     const asked: string[] = []
     const link: Site['link'] = {
       ask: (question, options) => {
@@ -79,13 +79,13 @@ describe.each(inThisRun(storeKinds))('a running replica on %s', (kind) => {
     await until(() => running.stats().pulls === 1)
     expect(await paris.replica.status()).toMatchObject({ records: 29, tombstones: 1 })
     asked.length = 0
-    await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k7', ['new']))
+    await replace(berlin, 'cart', 'k7', ['new'])
     expect(await running.pull('berlin')).toMatchObject({ merged: 1, refused: 0 })
     expect((await paris.replica.get('cart', 'k7')).value).toEqual(['new'])
     expect(asked.splice(0)).toEqual(['sums', 'done'])
     // A write that has committed late is not among the latest changes.
-    await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k8', ['late']))
-    await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k9', ['new']))
+    await replace(berlin, 'cart', 'k8', ['late'])
+    await replace(berlin, 'cart', 'k9', ['new'])
     await berlin.store.execute("update holdfast_replica_record set changed_at_ms = 1 where record_key = 'k8'")
     expect(await running.pull('berlin')).toMatchObject({ merged: 2, refused: 0 })
     expect((await paris.replica.get('cart', 'k8')).value).toEqual(['late'])
@@ -168,7 +168,7 @@ describe.each(inThisRun(storeKinds))('a running replica on %s', (kind) => {
       const put = (context?: string) =>
         store.transaction((tx) => replica.put(tx, name, 'k', [], { context, onStale }))
       const { context } = await put()
-      await store.transaction((tx) => replica.delete(tx, name, 'k'))
+      await replace(berlin, name, 'k')
       await expect(put(context)).rejects.toMatchObject({ code: 'REPLICA_STALE_CONTEXT' })
 
       await store.execute('update holdfast_replica_record set changed_at_ms = 1')
@@ -206,7 +206,7 @@ describe.each(inThisRun(storeKinds))('a running replica on %s', (kind) => {
     await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k', ['old']))
     const [old] = await berlin.sent()
     for (const site of [oslo, paris]) await site.receive(old)
-    await berlin.store.transaction((tx) => berlin.replica.delete(tx, 'cart', 'k'))
+    await replace(berlin, 'cart', 'k')
     // Pretend that the record was deleted two days ago.
     await berlin.store.execute('update holdfast_replica_record set changed_at_ms = changed_at_ms - 172800000')
     const start = ({ replica }: Site, peer: Site) =>
@@ -230,6 +230,9 @@ describe.each(inThisRun(storeKinds))('a running replica on %s', (kind) => {
     await cleanup.run()
     expect(await berlin.replica.status()).toMatchObject({ tombstones: 0 })
     expect(pruning.stats().pullsFailed).toBe(0)
+    // The names of pruned writers do not become peers.
+    const { peers } = await berlin.replica.staleness()
+    expect(peers.map(({ replica }) => replica)).toEqual(['oslo', 'paris', 'rome'])
     // The other members still have the tombstone, but it does not travel back.
     expect(await pruning.pull('oslo')).toMatchObject({ differing: 1, merged: 0 })
 

@@ -71,6 +71,16 @@ export function siteOf(
   }
 }
 
+/** Reads a record and replaces it in one transaction. Without a value, deletes it. */
+export function replace({ store, replica }: Site, name: 'cart' | 'customer', key: string, value?: unknown) {
+  return store.transaction(async (tx) => {
+    const { context } = await replica.get(tx, name, key)
+    return value === undefined
+      ? replica.delete(tx, name, key, { context })
+      : replica.put(tx, name, key, value as never, { context })
+  })
+}
+
 /** The request with which a member reports that it has all of the receiver's writes up to `atMs`. */
 export function pulledBy(from: Member, atMs: number): PeerRequest {
   const progress = { members: '', ages: [] }

@@ -57,6 +57,7 @@ export interface Warning {
     | 'interrupted'
     | 'snapshot'
     | 'schedule'
+    | 'replica'
     | 'unreadable'
   /** A `note` describes a situation that may be intended. */
   readonly level: 'note' | 'warning'

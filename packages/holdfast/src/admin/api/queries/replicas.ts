@@ -1,5 +1,6 @@
+import { printAge } from '../../../core/text/print-age.ts'
 import { matchingConflicts, showConflict } from '../../../replication/replica/conflicts.ts'
-import { readMembership } from '../../../replication/replica/members.ts'
+import { readIsolatedMs, readMembership } from '../../../replication/replica/members.ts'
 import { readStaleness } from '../../../replication/replica/status.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type {
@@ -9,6 +10,7 @@ import type {
   Count,
   Page,
   ReplicaView,
+  Warning,
 } from '../model.ts'
 import { toContent, toErrorView } from '../paging/content.ts'
 import { type BoundedReader, countRows } from '../paging/reader.ts'
@@ -24,6 +26,22 @@ export async function readReplica(reader: BoundedReader): Promise<ReplicaView | 
     records: await countRows(reader, sql`select 1 from ${store.table('replica_record')} where dead = 0`),
     conflicts: await countConflictsSince(reader, 0),
   }
+}
+
+/** Finds a replica that has stopped exchanging records, or has never begun. A broker does not replace exchanges. */
+export async function findIsolatedReplica({ store }: BoundedReader): Promise<Warning[]> {
+  const known = await readMembership(store)
+  const isolatedMs = known && (await readIsolatedMs(store, known))
+  if (known === undefined || isolatedMs === undefined) return []
+  return [
+    {
+      kind: 'replica',
+      level: 'warning',
+      subject: `replica "${known.id}"`,
+      found: `the replica "${known.id}" has not caught up with any member for ${printAge(isolatedMs)}, so it may lack records`,
+      advice: 'check the option peers of all members, and their logs; a broker alone is not enough',
+    },
+  ]
 }
 
 export function countConflictsSince(reader: BoundedReader, sinceMs: number): Promise<Count> {
