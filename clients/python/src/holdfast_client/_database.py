@@ -76,7 +76,7 @@ class Database(ABC):
             )
 
     async def run_work(self, work: Callable[[], object]) -> Any:
-        """Calls the application's function in a savepoint. Afterwards, none of its statements is in flight."""
+        """Calls the application's function in a savepoint. Afterwards, no statement of it is in flight."""
         self.has_run_work = has_failed = True
         try:
             result = await finish(work(), self.is_async)
