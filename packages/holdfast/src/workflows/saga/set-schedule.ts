@@ -5,7 +5,7 @@ import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Transaction } from '../../store/store.ts'
 import { execute, query, type Steps } from '../../store/transaction/steps.ts'
 import type { NewSaga } from './journal/rows.ts'
-import { nextAtMsOf } from './journal/schedule-rows.ts'
+import { nextAtMsOf, selectOpenRun } from './journal/schedule-rows.ts'
 import { wakeRunner } from './journal/wake-runners.ts'
 
 /** With the name of the definition and the tick, this leaves the id of a run below its limit. */
@@ -36,8 +36,9 @@ export function* setSchedule(
   const hasSameTicks = sql`c.cron = excluded.cron and c.timezone = excluded.timezone`
   const written = yield* execute(
     tx,
-    sql`insert into ${table('saga_schedule')} as c (name, saga_name, is_declared, cron, timezone, last_tick_ms, next_at_ms, saga_key, input, context)
-      values (${name}, ${start.name}, 0, ${cron}, ${timezone}, ${lastTickMs}, ${nextAtMs}, ${start.key}, ${start.input}, ${start.context})
+    sql`insert into ${table('saga_schedule')} as c (name, saga_name, is_declared, cron, timezone, last_tick_ms, next_at_ms, saga_key, input, context, run_id)
+      values (${name}, ${start.name}, 0, ${cron}, ${timezone}, ${lastTickMs}, ${nextAtMs}, ${start.key}, ${start.input}, ${start.context},
+        ${selectOpenRun(store, name)})
       on conflict (name) do update set cron = excluded.cron, timezone = excluded.timezone,
         saga_key = excluded.saga_key, input = excluded.input, context = excluded.context,
         last_tick_ms = case when ${hasSameTicks} then c.last_tick_ms else ${dialect.greatest}(c.last_tick_ms, excluded.last_tick_ms) end,
