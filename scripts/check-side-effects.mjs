@@ -26,6 +26,8 @@ const TIMING_FILES = {
   'store/sqlite/sqlite-join.ts': 'waits for the end of one transaction',
   'api/adapter/from-adapter.ts': 'waits for the end of one transaction',
   'integrations/libraries/drivers.ts': 'waits for the release of one connection',
+  'workflows/saga/execution/code-promises.ts': 'yields once, so that Node reports unhandled rejections',
+  'workflows/saga/execution/floating-rejections.ts': 'yields once, so that Node reports unhandled rejections',
   'workflows/saga/execution/job-attempt.ts': 'yields once, so that code can begin its next transaction',
   'store/listener.ts': 'reopens the connection for notifications',
   'store/postgres/postgres-urgent.ts': 'retries one connection, for which statements wait',

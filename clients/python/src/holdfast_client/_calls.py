@@ -164,7 +164,7 @@ class Calls:
     async def signal_saga(
         self, id: str | UUID, name: str, payload: Payload = None, *, signal_id: str | UUID | None = None
     ) -> bool:
-        """Sends a signal, at most once for each `signal_id`. Returns False if the saga has ended."""
+        """Sends a signal, at most once for each `signal_id`. Returns False if it is too late."""
         id, signal_id = as_text(id), None if signal_id is None else as_text(signal_id)
         check(
             "signal_saga",

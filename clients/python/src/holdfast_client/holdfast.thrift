@@ -116,7 +116,7 @@ service Holdfast {
   /** Returns the state of a saga. First waits up to `waitTimeoutMs` for the saga to end or become stuck. */
   Saga readSaga(1: string id, 2: i32 waitTimeoutMs) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
     3: Unavailable unavailable, 4: Failed failed, 5: NotFound notFound)
-  /** Sends a signal to a saga, at most once per `signalId`. Returns false if the saga has ended. */
+  /** Sends a signal to a saga, at most once per `signalId`. Returns false if the saga can no longer receive it. */
   bool signalSaga(1: string id, 2: string name, 3: string signalId, 4: string payloadJson) throws (1: Unauthorized unauthorized,
     2: Invalid invalid, 3: Unavailable unavailable, 4: Failed failed, 5: NotFound notFound)
   /** Asks a saga to stop and compensate. Returns false if it is too late. */

@@ -25,6 +25,7 @@ import { applicationTx, callApplication, refuseNesting } from '../store/orm/appl
 import type { TransactionOptions } from '../store/store.ts'
 import { requireSchema } from '../store/transaction/schema-check.ts'
 import { transactionEntries } from '../store/transaction/transaction-options.ts'
+import { reportToAttempt } from '../workflows/saga/attempts/application-function.ts'
 import type { SagaContext, SignalSchemas, StartOptions } from '../workflows/saga/definition.ts'
 import type { JobContext } from '../workflows/saga/job-context.ts'
 import { type CronOptions, type CronWork, defineCron } from './cron.ts'
@@ -311,13 +312,17 @@ export function assembleHoldfast<Tx>(
       const settings =
         given === undefined ? undefined : resolveOptions('hf.transaction', TransactionSchema, given)
       refuseNesting('hf.transaction', store)
-      return store.transaction((open) => callApplication([open], () => work(applicationTx<Tx>(open))), {
-        ...settings,
-        mayLackTables: true,
-        application: true,
-      })
+      const committed = store.transaction(
+        (open) => callApplication([open], () => work(applicationTx<Tx>(open))),
+        {
+          ...settings,
+          mayLackTables: true,
+          application: true,
+        },
+      )
+      return reportToAttempt(store, committed)
     },
-    once: (request, work, given) => once(internals, request, work, given) as never,
+    once: (request, work, given) => reportToAttempt(store, once(internals, request, work, given)) as never,
     worker: (definitions, given) => createWorker(internals, definitions, given),
     async migrate() {
       await migrate(store, migrations, ({ state, ...fields }) => {

@@ -18,6 +18,7 @@ import type { StandardSchemaV1 } from '../core/validation/standard-schema.ts'
 import { checkAlone, type HasStore, isHoldfast, stepsIn } from '../store/orm/call-in.ts'
 import type { AnyTransaction, Transaction } from '../store/store.ts'
 import { runSteps, type Steps, wait } from '../store/transaction/steps.ts'
+import { reportToAttempt } from '../workflows/saga/attempts/application-function.ts'
 import type { AnySaga, SagaContext, SignalSchemas, StartOptions } from '../workflows/saga/definition.ts'
 import { type SagaHandle, type StartedHandle, sagaHandle } from '../workflows/saga/handle.ts'
 import type { Started } from '../workflows/saga/insert-starts.ts'
@@ -184,7 +185,8 @@ export interface SagaDefinition<
   /**
    * Starts the saga if and only if `tx` commits. If you have no other writes, pass `hf` instead of `tx`: the
    * start has then committed when the promise resolves, and many starts can share one commit. Inside a callback
-   * that has a transaction, only `tx` is accepted.
+   * that has a transaction, only `tx` is accepted. Inside a job or a step, `hf` needs an `id`, a `uniqueKey` or a `debounce`,
+   * because each attempt would start another one.
    *
    * A repeated start with the same `id` and input changes nothing, and its handle has `isNew: false`. The input can hold JSON values, dates,
    * bigints, bytes, Map and Set, up to 1 MiB.
@@ -241,7 +243,7 @@ export interface SagaDefinition<
   schedule(tx: Tx | AnyHoldfast, input: Input, options: ScheduleOptions): Promise<void>
   /**
    * Removes the schedule with this `id`, if and only if `tx` commits. Returns false if it did not exist. A run that has
-   * already started goes on.
+   * already started goes on. If you set the schedule again, its next run waits for that one.
    * @example
    * ```ts
    * await checkout.unschedule(hf, order.id)
@@ -301,7 +303,9 @@ export function createDefinition<Tx, Input, Output, Options, Signals extends Sig
   const startedHandle = ({ id, isNew }: Started) => ({ ...handleOf(id, true), isNew })
   async function startOn(hf: HasStore, input: unknown, start: unknown, call = subject) {
     checkAlone(call, store, hf)
-    return startedHandle(await startAlone(store, saga, input, resolveStart(call, start)))
+    return startedHandle(
+      await reportToAttempt(store, startAlone(store, saga, input, resolveStart(call, start))),
+    )
   }
   const inTransaction = <T>(call: string, tx: unknown, steps: (open: Transaction) => Steps<T>) =>
     stepsIn(tx as AnyTransaction, { subject: call, store, mayRunAlone: true }, steps)
@@ -319,7 +323,8 @@ export function createDefinition<Tx, Input, Output, Options, Signals extends Sig
     startMany(tx, items) {
       async function startAll(hf: HasStore) {
         checkAlone(subject, store, hf)
-        return (await startTogether(store, await runSteps(prepareItems(items)))).map(startedHandle)
+        const rows = await runSteps(prepareItems(items))
+        return (await reportToAttempt(store, startTogether(store, saga, rows))).map(startedHandle)
       }
       if (isHoldfast(tx)) return startAll(tx)
       return stepsIn(tx as AnyTransaction, { subject, store }, function* (open) {

@@ -34,9 +34,10 @@ import { EVENT_RETENTION_MS } from '../messaging/queue/retention.ts'
 import { writeIdempotencyRecord } from '../primitives/idempotency/record.ts'
 import { IDEMPOTENCY_RECORD_KEY_MAX } from '../primitives/idempotency/record-key.ts'
 import { applicationTx, checkHasRun } from '../store/orm/application-tx.ts'
-import { stepsIn } from '../store/orm/call-in.ts'
+import { isHoldfast, stepsIn } from '../store/orm/call-in.ts'
 import type { AnyTransaction, Transaction } from '../store/store.ts'
 import { runSteps } from '../store/transaction/steps.ts'
+import { refuseInAttempt, reportToAttempt } from '../workflows/saga/attempts/application-function.ts'
 import type { CommandTopic } from '../workflows/saga/definition.ts'
 import { type ClientRecord, handleRecord } from './handle-record.ts'
 import {
@@ -170,7 +171,8 @@ export interface Topic<Tx, E extends Events> extends CommandTopic<E> {
   /**
    * Adds an event to your transaction. If the transaction commits, each consumer handles the event. If it
    * rolls back, no consumer sees the event. If you have no other writes, pass `hf` instead of `tx`: the event has then
-   * committed when the promise resolves. Inside a callback that has a transaction, only `tx` is accepted.
+   * committed when the promise resolves. Inside a callback that has a transaction, only `tx` is accepted. Inside a job or a step,
+   * `hf` needs an `id`, because each attempt would publish the event again.
    *
    * The event travels as JSON, and the schema checks that JSON. A `Date` becomes a string, so its schema must
    * accept a string, as `z.coerce.date()` does.
@@ -367,8 +369,13 @@ export function defineTopic<Tx, E extends Events>(
     },
     name: topic,
 
-    publish: (tx, type, data, options) =>
-      stepsIn(tx as AnyTransaction, publishCall, (open) => publish(open, type, data, options)),
+    publish(tx, type, data, options) {
+      const published = stepsIn(tx as AnyTransaction, publishCall, (open) => {
+        if (isHoldfast(tx) && options?.id === undefined) refuseInAttempt('topic.publish', owner.store)
+        return publish(open, type, data, options)
+      })
+      return isHoldfast(tx) ? reportToAttempt(owner.store, published) : published
+    },
 
     cancel: (tx, id) =>
       stepsIn(

@@ -1,6 +1,6 @@
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { CliError } from '../cli-error.ts'
-import { type Command, EXIT } from '../command.ts'
+import { type Command, EXIT, listValue } from '../command.ts'
 import { STORE_OPTIONS } from '../open-store.ts'
 import { bulkOptions } from '../sagas/filters.ts'
 import { actOnOneSaga, bulkCommand, listCommand, purgeSagas, showSaga } from '../sagas/shared-commands.ts'
@@ -31,7 +31,19 @@ const commands: readonly Command[] = [
   bulkCommand('job', {
     name: 'jobs retry',
     summary: 'run failed jobs again, or end the delay before the next attempt',
-    request: () => ({ action: 'sagas.retry' }),
+    description: `A job keeps its idempotency key, and repeats none of its committed transactions.
+If its onFailure has committed a transaction, such as a refund, the retry is refused and names it.`,
+    options: {
+      'accept-repeat': {
+        type: 'list',
+        value: 'NAME',
+        summary: 'retry although onFailure has committed this transaction; needs an id, and can be repeated',
+      },
+    },
+    request: (invocation) => ({
+      action: 'sagas.retry',
+      acceptRepeats: listValue(invocation, 'accept-repeat'),
+    }),
     done: 'requested a retry of',
     examples: [
       { line: 'holdfast jobs retry mail-17', does: 'retry one job' },

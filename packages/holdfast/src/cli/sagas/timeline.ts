@@ -41,11 +41,10 @@ export function printSagaTimeline(saga: SagaDetailsView): string[] {
     markOf(row),
     `${'  '.repeat(Math.max(0, row.step.split('/').length - 1))}${describeCall(row, isSaga)}`,
   ])
+  const unread = saga.endedAtMs === null ? 'not received yet' : 'never received'
   const waiting = saga.signals
     .filter((s) => !s.received)
-    .map((s) =>
-      s.refusal ? `set aside: signal "${s.name}": ${s.refusal}` : `not received yet: signal "${s.name}"`,
-    )
+    .map((s) => (s.refusal ? `set aside: signal "${s.name}": ${s.refusal}` : `${unread}: signal "${s.name}"`))
   const story = [
     ...saga.latestAttempts.flatMap((attempt) => printAttempt(attempt, saga.nowMs)),
     ...alignColumns(lines, [0]),
@@ -70,7 +69,7 @@ function printAttempt(
 }
 
 function markOf({ kind, status }: TimelineEntry): string {
-  if (status === 'refused' || status === 'failed' || status === 'failing') return '✗'
+  if (['refused', 'failed', 'failing', 'not-run'].includes(status)) return '✗'
   return MARKS[kind] ?? (status === 'done' ? '✓' : '·')
 }
 
@@ -79,6 +78,7 @@ function describeCall(call: TimelineEntry, isSaga: boolean): string {
   const error = call.error ?? 'no reason is recorded'
   if (status === 'decided')
     return kind === 'compensate' ? `compensates: ${error}` : 'confirms its reservations'
+  if (status === 'not-run') return `${step.slice(step.lastIndexOf('/') + 1)} did not run: ${error}`
   const name = isSaga ? nameOf(call) : step
   const value = result?.text ? ` → ${truncateToLine(result.text)}` : ''
   switch (status) {

@@ -1,4 +1,5 @@
 /** Checks for the positional arguments of public functions. For options, see `option-schemas.ts`. */
+import { types } from 'node:util'
 import { HoldfastError } from '../errors/errors.ts'
 import { withoutLogins } from '../text/secrets.ts'
 
@@ -28,7 +29,11 @@ export function isList(name: string, value: unknown): Check {
 }
 
 export function isFunction(name: string, value: unknown): Check {
-  return typeof value === 'function' || `${name} must be a function, got ${show(value)}`
+  if (typeof value !== 'function') return `${name} must be a function, got ${show(value)}`
+  return (
+    !types.isGeneratorFunction(value) ||
+    `${name} must not be a generator function, because its code would not run`
+  )
 }
 
 export function isText(name: string, value: unknown): Check {

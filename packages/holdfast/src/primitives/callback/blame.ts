@@ -35,7 +35,7 @@ export const STORE_FAILURES: ReadonlySet<unknown> = new Set([
   'COMMIT_UNKNOWN',
 ])
 
-function isStoreFailure(error: unknown): boolean {
+export function isStoreFailure(error: unknown): boolean {
   return STORE_FAILURES.has((error as { readonly code?: unknown } | undefined)?.code)
 }
 

@@ -81,6 +81,7 @@ export const postgresDialect: Dialect = {
   isOneOf: (column, type, values) => sql`${column} = any(${arrayOf(type, values)})`,
   forUpdate: (options = {}) => sql.raw(options.skipLocked ? ' for update skip locked' : ' for update'),
   forKeyShare: new Sql([{ kind: 'text', text: ' for key share' }]),
+  forShare: new Sql([{ kind: 'text', text: ' for share' }]),
   // Sort in a subquery, because PostgreSQL may evaluate the select list before it sorts the rows.
   lockIds: (ids) =>
     sql`select pg_advisory_xact_lock(id) from (select id from unnest(${ids}::bigint[]) as ids (id) order by id) as sorted`,

@@ -127,6 +127,8 @@ export interface Dialect {
    * of a lease. Other updates are still allowed. Empty if `singleWriter` is true.
    */
   readonly forKeyShare: Sql
+  /** Like `forKeyShare`, but blocks every update. */
+  readonly forShare: Sql
 
   /**
    * Acquires an advisory lock on each id, in ascending order, until the transaction ends. Undefined if

@@ -59,6 +59,7 @@ export const sqliteDialect: Dialect = {
     sql`${column} in (select value from json_each(${toJsonArray(values.map(member))}))`,
   forUpdate: () => sql.raw(''),
   forKeyShare: sql.raw(''),
+  forShare: sql.raw(''),
   lockIds: undefined,
   serverRun: sql.raw('0'),
   xid: sql.raw('null'),

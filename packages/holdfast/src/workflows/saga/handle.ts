@@ -13,7 +13,7 @@ import type { SignalSchemas } from './definition.ts'
 import { currentState } from './journal/current-state.ts'
 import { decodeOutput } from './journal/job-result.ts'
 import { ABANDONED, ERASED_REASON, NEVER_BEGUN, type SagaEnd } from './journal/rows.ts'
-import { cancelIfPossible, insertSignal, isSaga } from './journal/signals.ts'
+import { cancelIfPossible, insertIfReceivable, isSaga } from './journal/signals.ts'
 import type { SagaState } from './journal/states.ts'
 import { encodeSagaValue } from './journal/value.ts'
 import { awaitResult } from './results.ts'
@@ -66,8 +66,10 @@ export interface SagaHandle<
   cancel(...given: [] | [tx: Tx | HasStore]): Promise<boolean>
   /**
    * Sends a signal, which is stored until the saga calls `s.receive(name)`. Signals with the same name and
-   * `id` are delivered only once. Returns false if the saga has already ended. To send it only if your transaction commits,
-   * pass `tx` first.
+   * `id` are delivered only once. To send it only if your transaction commits, pass `tx` first.
+   *
+   * Returns false, and stores nothing, if the saga can no longer receive it: it has ended, compensates, was cancelled or has
+   * passed its time limit. After true, the saga's code can still end without receiving it, which logs a warning.
    * @throws SAGA_NOT_FOUND if the saga does not exist
    * @throws PAYLOAD_INVALID or CONFIG_INVALID before anything is written, if the payload cannot be stored or the name is invalid,
    * or if they do not fit the saga's option `signals`
@@ -197,7 +199,7 @@ export function sagaHandle<Output>(
         }
         return async (tx) => {
           await checkSignal('saga.signal', of?.signals, name, payload)
-          return insertSignal(tx, signal)
+          return insertIfReceivable(tx, signal)
         }
       })
     },

@@ -13,15 +13,21 @@ export interface JobContext<Tx = OwnTransaction> {
   readonly attempt: number
   /** The time of the job's `start` on the database's clock, before any delay. All attempts see the same time. */
   readonly startedAt: Date
-  /** Aborts when the attempt times out, the job is cancelled or abandoned, or the worker stops or loses its lease. */
+  /**
+   * Aborts when the attempt times out, the job is cancelled or abandoned, or the worker stops or loses its lease. If the job has read
+   * `signal` and returns after the abort, it has not completed.
+   */
   readonly signal: AbortSignal
   /**
    * Runs `work` in a transaction that commits once per job and `name`, and returns its result as it was stored: see `Stored`.
    * Later attempts get that result without running `work`, also after an operator's retry. The order of the calls does
    * not matter. `onFailure` has names of its own.
    *
-   * `name` has 1 to 400 characters. In a loop, put the item's id into it. The transaction has `timeoutMs` (default 60,000),
-   * and cannot commit after its worker has lost the job. An attempt ends only when its transactions have ended.
+   * `name` has 1 to 400 characters. In a loop, put the item's id into it, and not its position. The transaction has `timeoutMs` (default 60,000),
+   * and cannot commit after its worker has lost the job. An attempt ends only when its transactions have ended. If one has failed because
+   * the database was away or the attempt was aborted, the job does not complete, even if it has caught the error.
+   *
+   * A transaction that only reads also keeps its first result. Use `hf.transaction` for a read that must be fresh in each attempt.
    *
    * @throws CONFIG_INVALID, which is final, if this attempt has already used `name` for a transaction that has not failed
    * @throws the errors of `hf.transaction`, and the reason of `signal`

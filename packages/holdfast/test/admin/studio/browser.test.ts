@@ -462,7 +462,7 @@ describe('the dialog of a retry', () => {
     const before = calls.length
     using server = await listen(createStudio(hf, { authorize: () => 'ada' }))
     await page.goto(`${server.url}#/work?id=order-17`)
-    const consent = (step: string) => page.getByLabel(`“${step}” may take effect a second time`)
+    const consent = (step: string) => page.getByLabel(`I have checked “${step}”`)
 
     await button('Retry').click()
     await consent('mail').waitFor()

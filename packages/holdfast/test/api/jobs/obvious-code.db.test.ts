@@ -160,8 +160,8 @@ describe.each(storeKinds)('on %s', (kind) => {
     async (call) => {
       const { hf, orders } = await freshShop(kind)
       const calls = {
-        start: () => hf.job('mail', () => {}).start(hf),
-        publish: () => orders.publish(hf, 'placed', { id: 'a', n: 1 }),
+        start: () => hf.job('mail', () => {}).start(hf, undefined, { id: 'mail' }),
+        publish: () => orders.publish(hf, 'placed', { id: 'a', n: 1 }, { id: 'placed' }),
         transaction: () => hf.transaction((tx) => record(tx, 'written')),
       }
       let steps = 0

@@ -53,7 +53,7 @@ describe.each(storeKinds)('the transactions of a job on %s', (kind) => {
       })
       const handle = await job.start(hf, undefined)
       await hf.worker([job]).drain()
-      await expect(handle.result()).rejects.toThrow('give each transaction its own name')
+      await expect(handle.result()).rejects.toThrow("put the item's id into each name")
       expect(await effects()).toEqual(['row'])
     },
   )
@@ -92,7 +92,7 @@ describe.each(storeKinds)('the transactions of a job on %s', (kind) => {
     const handle = await job.start(hf, undefined)
     for (let retry = 0; retry < 2; retry++) {
       await advance(worker, 29 * DAY)
-      await createAdmin(hf).run({ action: 'sagas.retry', filter: { ids: [handle.id] } }, ANN)
+      await createAdmin(hf).run({ action: 'sagas.retry', filter: { ids: [handle.id] }, acceptRepeats: ['write'] }, ANN)
     }
     await worker.drain()
     expect([await handle.state(), failures, await effects()]).toEqual(['completed', 2, ['credit', 'apology']])
@@ -144,7 +144,7 @@ describe.each(storeKinds)('the transactions of a job on %s', (kind) => {
     const handle = await job.start(hf, undefined)
     await hf.worker([job]).drain()
     await expect(handle.result()).rejects.toThrow('a transaction is already open here')
-    await expect(late()).rejects.toThrow('the attempt has ended')
+    await expect(late()).rejects.toMatchObject({ code: 'STALE_EPOCH' })
     expect(await effects()).toEqual([])
   })
 

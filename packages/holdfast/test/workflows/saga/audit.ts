@@ -1,6 +1,6 @@
 /** Checks the result of a random program against its journal and the tables of its participants. */
 import type { CallRow } from '../../../src/workflows/saga/journal/rows.ts'
-import { type Node, type Program, type Step, stepsOf } from './program.ts'
+import { type HurriedNode, type HurriedProgram, type Step, stepsOf } from './program.ts'
 
 /** The final state of a program. */
 export interface Outcome {
@@ -15,7 +15,7 @@ export interface Outcome {
  * `done` must keep its effect unless it was compensated. A completed saga must have confirmed all its
  * reservations. A failed or cancelled saga must leave only the effects of steps without a compensation.
  */
-export function auditProgram(program: Program, { state, entries, effects }: Outcome): string[] {
+export function auditProgram(program: HurriedProgram, { state, entries, effects }: Outcome): string[] {
   const problems: string[] = []
   const counts = new Map<string, number>()
   for (const effect of effects) counts.set(effect, (counts.get(effect) ?? 0) + 1)
@@ -36,6 +36,15 @@ export function auditProgram(program: Program, { state, entries, effects }: Outc
     problems.push(...auditNode(node, facts))
     if (node.kind === 'tcc') problems.push(...auditReservation(node, facts))
   }
+  for (const node of program.nodes.flatMap((one) => ('branches' in one ? one.branches.flat() : one))) {
+    if (node.kind !== 'finally') continue
+    const [first, cleanup] = node.steps
+    const isNamed = entries.some(
+      ({ kind, position }) => kind === 'not-run' && position.endsWith(`/${cleanup.name}`),
+    )
+    if (rowOf(first.name)?.deliveryOrder === 0 && !isNamed)
+      problems.push(`${cleanup.name} did not run after the abort, and the journal does not say so`)
+  }
   return problems
 }
 
@@ -45,7 +54,7 @@ interface Facts {
   isKept(name: string): boolean
 }
 
-function auditState(program: Program, state: string): string[] {
+function auditState(program: HurriedProgram, state: string): string[] {
   const problems: string[] = []
   if (state === 'stuck') problems.push('it is stuck')
   else if (!['completed', 'failed', 'cancelled'].includes(state)) problems.push(`it is still ${state}`)
@@ -67,7 +76,7 @@ function auditStores({ kind, name }: Step, { has }: Facts): string[] {
 }
 
 function auditStep(
-  node: Node,
+  node: HurriedNode,
   { kind, name, fails, compensates }: Step,
   { state, has, isKept }: Facts,
 ): string[] {
@@ -83,7 +92,7 @@ function auditStep(
   return problems
 }
 
-function auditNode(node: Node, { state, has }: Facts): string[] {
+function auditNode(node: HurriedNode, { state, has }: Facts): string[] {
   const problems: string[] = []
   const isDecisive = node.kind !== 'race' && node.kind !== 'patch' && node.kind !== 'try'
   if (state === 'completed' && isDecisive)
@@ -106,14 +115,14 @@ function auditReservation(node: { readonly name: string }, { state, has }: Facts
 }
 
 /** True if this node fails in every run. */
-function mustFail(node: Node): boolean {
-  if (node.kind === 'all' || node.kind === 'native' || node.kind === 'child')
+function mustFail(node: HurriedNode): boolean {
+  if (['all', 'native', 'child', 'finally'].includes(node.kind))
     return stepsOf(node).some(({ fails }) => fails === 'refused')
   return 'fails' in node && node.fails === 'refused'
 }
 
 /** The names of the steps that have no compensation. */
-export function withoutCompensation({ nodes }: Program): ReadonlySet<string> {
+export function withoutCompensation({ nodes }: HurriedProgram): ReadonlySet<string> {
   const pivot = nodes.findIndex(({ kind }) => kind === 'pivot')
   const rest = pivot < 0 ? [] : nodes.slice(pivot)
   const steps = nodes.flatMap(stepsOf).filter(({ compensates }) => !compensates)

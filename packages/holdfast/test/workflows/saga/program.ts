@@ -30,12 +30,13 @@ export interface Step {
   readonly compensates: boolean
 }
 
-export type Node =
+export type Node<More = never> =
+  | More
   | Step
   /** The code catches the failure of the first step and runs the second one. */
   | { readonly kind: 'try'; readonly name: string; readonly steps: readonly [Step, Step] }
   /** Two branches. The code continues with the first one that ends. */
-  | { readonly kind: 'race'; readonly name: string; readonly branches: readonly (readonly Node[])[] }
+  | { readonly kind: 'race'; readonly name: string; readonly branches: readonly (readonly Node<More>[])[] }
   /** Another saga with one step. If `reopens` is true, it runs its own compensation for its parent. */
   | { readonly kind: 'child'; readonly name: string; readonly step: Step; readonly reopens: boolean }
   /** A step that the second version of the code has added. */
@@ -48,12 +49,21 @@ export type Node =
   | {
       readonly kind: 'all' | 'native'
       readonly name: string
-      readonly branches: readonly (readonly Node[])[]
+      readonly branches: readonly (readonly Node<More>[])[]
     }
 
-export interface Program {
+type Hurried =
+  /** The second step is in a `finally` around the first. */
+  | { readonly kind: 'finally'; readonly name: string; readonly steps: readonly [Step, Step] }
+  /** `loop` catches every error and tries again. `floating` is an async function that the code does not await. */
+  | { readonly kind: 'loop' | 'floating'; readonly name: string; readonly step: Step }
+
+export type HurriedNode = Node<Hurried>
+export type HurriedProgram = Program<Hurried>
+
+export interface Program<More = never> {
   readonly seed: number
-  readonly nodes: readonly Node[]
+  readonly nodes: readonly Node<More>[]
   /** If true, the code throws after its last node. Always false for programs with a pivot. */
   readonly throws: boolean
 }
@@ -133,18 +143,43 @@ export function makeProgram(seed: number, { twoPhase }: { readonly twoPhase: boo
   return { seed, nodes, throws: !pivoted && random() < 0.2 }
 }
 
-export const idOf = (program: Program): string => `program-${program.seed}`
+/** Adds what hurried users write: `finally`, a loop that catches everything, and calls that are not awaited. */
+export function makeHurriedProgram(seed: number, options: { readonly twoPhase: boolean }): HurriedProgram {
+  const program = makeProgram(seed, options)
+  const random = seededRandom(seed + 1_000_003)
+  const step = (name: string, fails: Step['fails']): Step => {
+    const kind = (['local', 'own', 'other'] as const)[Math.floor(random() * 3)] as Step['kind']
+    return { kind, name, fails, compensates: true }
+  }
+  const loop = (name: string): HurriedNode => ({ kind: 'loop', name, step: step(`${name}s`, 'once') })
+  const cleanup = (name: string, fails: Step['fails']): HurriedNode => ({
+    kind: 'finally',
+    name,
+    steps: [step(`${name}a`, fails), step(`${name}b`, 'never')],
+  })
+  const beginnings: HurriedNode[] = [
+    loop('hl'),
+    cleanup('hf', random() < 0.3 ? 'refused' : 'once'),
+    { kind: 'floating', name: 'hv', step: step('hvs', 'once') },
+    { kind: 'race', name: 'hx', branches: [[loop('hxl'), cleanup('hxf', 'once')], [step('hxs', 'never')]] },
+  ]
+  const end: HurriedNode = { kind: 'floating', name: 'he', step: step('hes', 'once') }
+  const some = (nodes: HurriedNode[]): HurriedNode[] => nodes.filter(() => random() < 0.3)
+  return { ...program, nodes: [...some(beginnings), ...program.nodes, ...some([end])] }
+}
+
+export const idOf = (program: HurriedProgram): string => `program-${program.seed}`
 
 /** Returns all steps of a node, including the steps of its branches. */
-export function stepsOf(node: Node): Step[] {
+export function stepsOf(node: HurriedNode): Step[] {
   if ('branches' in node) return node.branches.flatMap((branch) => branch.flatMap(stepsOf))
-  if (node.kind === 'try') return [...node.steps]
-  if (node.kind === 'child' || node.kind === 'patch') return [node.step]
+  if ('steps' in node) return [...node.steps]
+  if ('step' in node) return [node.step]
   return 'fails' in node ? [node] : []
 }
 
 /** Returns the names of the signals that a program waits for. */
-export function signalsOf(program: Program): string[] {
+export function signalsOf(program: HurriedProgram): string[] {
   return program.nodes.flatMap((node) => (node.kind === 'receive' ? [node.name] : []))
 }
 
@@ -226,7 +261,7 @@ export function toChild(stores: ProgramStores) {
 /** Defines the saga that runs a random program. `version` 2 simulates changed code after a deploy. */
 export function toSaga(stores: ProgramStores, version = 1) {
   return stores.own.saga<number, string>('program', async (s, seed) => {
-    const program = makeProgram(seed, { twoPhase: stores.twoPhase !== undefined })
+    const program = makeHurriedProgram(seed, { twoPhase: stores.twoPhase !== undefined })
     let at: SagaContext = s
     for (const node of program.nodes) {
       const next = await runNode(at, node, stores, version)
@@ -237,9 +272,19 @@ export function toSaga(stores: ProgramStores, version = 1) {
   })
 }
 
+async function untilItSucceeds<T>(work: () => Promise<T>): Promise<T> {
+  for (;;) {
+    try {
+      return await work()
+    } catch {
+      // This also swallows the abort of the saga or of its branch.
+    }
+  }
+}
+
 async function runNode(
   s: SagaContext,
-  node: Node,
+  node: HurriedNode,
   stores: ProgramStores,
   version: number,
 ): Promise<ForwardContext | undefined> {
@@ -272,6 +317,15 @@ async function runNode(
       } catch {
         await runNode(s, node.steps[1], stores, version)
       }
+      return undefined
+    case 'finally':
+      return runNode(s, node.steps[0], stores, version).finally(() =>
+        runNode(s, node.steps[1], stores, version),
+      )
+    case 'loop':
+      return untilItSucceeds(() => runNode(s, node.step, stores, version))
+    case 'floating':
+      void runNode(s, node.step, stores, version)
       return undefined
     case 'child': {
       const { step } = node

@@ -21,9 +21,9 @@ import { auditProgram, withoutCompensation } from './audit.ts'
 import { checkTrace } from './model/trace.ts'
 import {
   createProgramTables,
+  type HurriedProgram,
   idOf,
-  makeProgram,
-  type Program,
+  makeHurriedProgram,
   type ProgramStores,
   signalsOf,
   stepsOf,
@@ -87,7 +87,7 @@ describe.each(worlds)('random programs on $name', ({ own, other }) => {
       const random = seededRandom(SEED)
       for (let done = 0; done < count; done += PROGRAMS_PER_ROUND) {
         const programs = Array.from({ length: Math.min(PROGRAMS_PER_ROUND, count - done) }, (_, i) =>
-          makeProgram(SEED + done + i, { twoPhase }),
+          makeHurriedProgram(SEED + done + i, { twoPhase }),
         )
         await using first = await freshHoldfast(own)
         await using second = await freshHoldfast(other)
@@ -103,7 +103,7 @@ describe.each(worlds)('random programs on $name', ({ own, other }) => {
 
 interface Round {
   readonly random: () => number
-  readonly programs: readonly Program[]
+  readonly programs: readonly HurriedProgram[]
   readonly at: ProgramAddresses
   readonly stores: ProgramStores
 }
@@ -111,7 +111,7 @@ interface Round {
 /** Restores the journal's store to an earlier state while a runner is working, then starts more programs. */
 async function runWithRestore({ random, programs, at, stores }: Round): Promise<void> {
   const { own } = stores
-  const start = async (program: Program): Promise<void> => {
+  const start = async (program: HurriedProgram): Promise<void> => {
     const handle = await toSaga(stores).start(own, program.seed, { id: idOf(program) })
     for (const signal of signalsOf(program)) await handle.signal(signal, 1)
   }
@@ -145,7 +145,7 @@ async function runWithRestore({ random, programs, at, stores }: Round): Promise<
  * True if the program makes the same calls in every run. Also excludes two-phase steps, because their
  * decision log must never lose commits.
  */
-function hasOnePath({ nodes }: Program): boolean {
+function hasOnePath({ nodes }: HurriedProgram): boolean {
   return nodes.every(
     (node) =>
       node.kind !== 'race' &&
@@ -236,8 +236,9 @@ async function untilSettled({ twoPhase }: ProgramStores): Promise<void> {
   })
 }
 
-function areConcurrent({ nodes }: Program, ...steps: string[]): boolean {
+function areConcurrent({ nodes }: HurriedProgram, ...steps: string[]): boolean {
   return nodes.some((node) => {
+    if (node.kind === 'floating') return steps.includes(node.step.name)
     if (node.kind !== 'native') return false
     const [a, b] = steps.map((step) =>
       node.branches.findIndex((branch) => branch.some(({ name }) => name === step)),
@@ -247,7 +248,7 @@ function areConcurrent({ nodes }: Program, ...steps: string[]): boolean {
 }
 
 async function problemsOf(
-  programs: readonly Program[],
+  programs: readonly HurriedProgram[],
   stores: ProgramStores,
   { isTraced = true } = {},
 ): Promise<string[]> {

@@ -30,7 +30,7 @@ export async function findSagas(
   })
 }
 
-/** Sends a signal from outside the application. Returns false if the saga has ended. */
+/** Sends a signal from outside the application. Returns false if the saga can no longer receive it. */
 export async function sendSignal(
   on: Store | Transaction,
   id: string,

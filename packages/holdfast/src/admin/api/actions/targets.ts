@@ -241,8 +241,12 @@ async function applyToSaga(tx: BegunTransaction, request: SagaRequest, id: strin
     if (request.action === 'sagas.retry' || request.action === 'sagas.skip') await reopenRun(tx, id)
     await actOnSaga(tx, id, request)
   } else if (request.action === 'sagas.run') await endDelay(tx, id)
-  else if (request.action === 'sagas.signal') await sendSignal(tx, id, request.name, request.payload)
-  else if (!(await cancelIfPossible(tx, { id, isExact: true })))
+  else if (request.action === 'sagas.signal') {
+    if (!(await sendSignal(tx, id, request.name, request.payload)))
+      throw new HoldfastError('SAGA_STATE', {
+        reason: 'compensates or is about to, and can no longer receive a signal',
+      })
+  } else if (!(await cancelIfPossible(tx, { id, isExact: true })))
     throw new HoldfastError('SAGA_STATE', {
       reason: 'has reached its point of no return, and cannot be cancelled',
     })

@@ -35,8 +35,8 @@ export interface EraseFilter {
 
 interface Repeats {
   /**
-   * The names of the calls that may take effect a second time, as `ItemResult.repeats` lists them. Needs the filter
-   * `ids`. Default: none, so an action that would drop a call with an effect is refused.
+   * The names of the calls that may take effect a second time, and of the transactions that a job's `onFailure` has committed, as
+   * `ItemResult.repeats` lists them. Needs the filter `ids`. Default: none, so an action that concerns such a call is refused.
    */
   readonly acceptRepeats?: readonly string[] | undefined
 }

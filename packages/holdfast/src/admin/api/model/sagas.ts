@@ -137,9 +137,10 @@ export interface TimelineEntry {
    * `refused`: the call failed without an effect.
    * `failed`: the call failed, but may have taken effect.
    * `skipped`: an operator has let the saga continue without it.
+   * `not-run`: the code has made the call after an abort, as in a `finally` after a cancellation. Its `kind` is `not-run` too.
    * `decided`: the entry is a decision. `error` is its reason.
    */
-  readonly status: 'begun' | 'failing' | 'done' | 'refused' | 'failed' | 'skipped' | 'decided'
+  readonly status: 'begun' | 'failing' | 'done' | 'refused' | 'failed' | 'skipped' | 'not-run' | 'decided'
   /** The number of failed attempts. */
   readonly attempts: number
   /** The last 10 of them, oldest first. */

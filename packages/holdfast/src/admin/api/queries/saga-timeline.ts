@@ -1,5 +1,7 @@
 /** Turns the rows of a journal into a timeline. One row yields the entry of its call, and that of its compensation. */
+
 import { SKIPPED } from '../../../workflows/saga/admin/operator-actions.ts'
+import { NOT_RUN_ADVICE, nameOfNotRun } from '../../../workflows/saga/execution/calls-not-run.ts'
 import type { CompensationCause } from '../../../workflows/saga/execution/cancellation.ts'
 import type { StuckReason } from '../../../workflows/saga/execution/saga-run.ts'
 import { type FailedAttempt, parseFailedAttempts } from '../../../workflows/saga/journal/failed-attempts.ts'
@@ -25,6 +27,8 @@ interface Subject {
   /** The column `reason`. */
   readonly reason: string | null
 }
+
+const NOT_RUN_REASON = `its saga or branch had been aborted or had ended; ${NOT_RUN_ADVICE}`
 
 /** `calls` are oldest first. */
 export function toTimeline(subject: Subject, calls: readonly Call[]): TimelineEntry[] {
@@ -63,11 +67,13 @@ export function toAttemptView({ reader, saga }: Subject, attempt: FailedAttempt)
 
 function toCallEntry(subject: Subject, call: Call): TimelineEntry {
   const { reader, saga } = subject
-  const { kind, step } = call
+  const { kind } = call
+  const step = kind === 'not-run' ? nameOfNotRun(call) : call.step
   const isOpen = Number(call.stage) === STAGE.begun
   const failure = isOpen ? currentFailure(subject, call) : null
   const cause = kind === 'compensate' ? parseObject<CompensationCause>(call.result) : undefined
   const error = failure ?? (cause?.error ? JSON.stringify(cause.error) : call.error)
+  const reason = error === null || error === SKIPPED ? null : toReason(reader, error, saga.name)
   const hasResult = !cause && !(['message', 'child'].includes(kind) && call.outcome !== 'done')
   const origin = { kind: kind === 'receive' ? 'signal' : 'result', name: saga.name } as const
   return {
@@ -78,7 +84,7 @@ function toCallEntry(subject: Subject, call: Call): TimelineEntry {
         ? 'failing'
         : statusOf(call, saga.endedAtMs ?? reader.nowMs),
     ...attemptsOf(subject, failuresOf(call), isOpen ? call.attempts : 0),
-    error: error === null || error === SKIPPED ? null : toReason(reader, error, saga.name),
+    error: kind === 'not-run' ? NOT_RUN_REASON : reason,
     beganAtMs: Number(call.began_at_ms),
     settledAtMs: numberOrNull(call.settled_at_ms),
     dueAtMs: isOpen || kind === 'sleep' ? numberOrNull(call.due_at_ms) : null,
@@ -91,6 +97,7 @@ function statusOf(
   { stage, step, outcome, kind, due_at_ms, error }: Call,
   nowMs: number,
 ): TimelineEntry['status'] {
+  if (kind === 'not-run') return 'not-run'
   if (step === '') return 'decided'
   if (error === SKIPPED) return 'skipped'
   if (Number(stage) === STAGE.begun || (kind === 'sleep' && Number(due_at_ms) > nowMs)) return 'begun'

@@ -114,18 +114,26 @@ const ATTEMPT_RUNS: Refusal = {
     'has an attempt that is running or about to begin; try again, or first pause its kind with "holdfast workers pause"',
 }
 
+const STAYS_REVERSED = "neither that nor the job's committed transactions will run again"
+
 function approveRestart(plan: RetryPlan, accepted: readonly string[] = []): Decision {
-  const { saga, refusal, repeats } = plan
+  const { saga, refusal, repeats, reversals } = plan
   if (refusal !== undefined) return { refusal: `cannot be retried: ${refusal}` }
-  const open = repeats.filter((step) => !accepted.includes(step))
-  if (open.length > 0) {
-    const names = open.map((step) => `"${step}"`).join(', ')
+  const unaccepted = (steps: readonly string[]): string =>
+    steps.flatMap((step) => (accepted.includes(step) ? [] : `"${step}"`)).join(', ')
+  const risks = [
+    unaccepted(repeats) && `may repeat the effect of ${unaccepted(repeats)}, which was not compensated`,
+    unaccepted(reversals) && `has committed ${unaccepted(reversals)} in onFailure, and ${STAYS_REVERSED}`,
+  ].filter((risk) => risk !== '')
+  if (risks.length > 0)
     return {
-      refusal: `may repeat the effect of ${names}, which was not compensated; check each, then accept it with --accept-repeat`,
-      repeats,
+      refusal: `${risks.join(', and ')}; check each, then accept it with --accept-repeat`,
+      repeats: [...repeats, ...reversals],
     }
-  }
-  const warnings = repeats.map((step) => `"${step}" was not compensated, and may take effect a second time`)
+  const warnings = [
+    ...repeats.map((step) => `"${step}" was not compensated, and may take effect a second time`),
+    ...reversals.map((step) => `has committed "${step}" in onFailure, and ${STAYS_REVERSED}`),
+  ]
   for (const step of plan.reusers)
     warnings.push(`"${step}" was compensated, and runs again with the ids that were drawn before a kept call`)
   if (saga.isJob && repeats.length > 0)

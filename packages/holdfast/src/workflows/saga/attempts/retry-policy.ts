@@ -7,8 +7,9 @@ import { type RetryOptions, retryOption } from '../../../core/validation/retry-o
 import { isAnswer } from '../../participant/errors.ts'
 
 /**
- * Controls the retries of a job, a step or a compensation. Each of those documents its defaults. Attempts that fail
- * because a service is unavailable do not count towards `maxAttempts`. If an error has a `retryAfterMs` that is longer
+ * Controls the retries of a job, a step or a compensation. Each of those documents its defaults. An attempt does not count towards
+ * `maxAttempts` if your error has `isUnavailable: true`. In a saga, it does not count either if a participant or the database is
+ * unavailable. If an error has a `retryAfterMs` that is longer
  * than the delay, that wins, up to twelve hours.
  */
 export interface RetryPolicy {

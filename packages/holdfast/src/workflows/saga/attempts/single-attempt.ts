@@ -2,6 +2,7 @@ import type { AsyncLocalStorage } from 'node:async_hooks'
 import { channels } from '../../../core/diagnostics/channels.ts'
 import { failpoint } from '../../../core/diagnostics/failpoint.ts'
 import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
+import type { Store } from '../../../store/store.ts'
 import { runningAttempt } from '../../participant/repeated-calls.ts'
 import { forwardOf, idempotencyKey } from '../../participant/step.ts'
 import type { Attempt } from './late-attempts.ts'
@@ -22,6 +23,10 @@ export interface AttemptContext {
   readonly epoch: bigint
   /** The number of this attempt, starting at 1. */
   readonly attempt: number
+  /**
+   * Aborts when the attempt times out, its saga or branch is aborted, or the worker stops or loses its lease. If your function has
+   * read `signal` and returns after the abort, the attempt has failed with an unknown outcome.
+   */
   readonly signal: AbortSignal
 }
 
@@ -32,19 +37,40 @@ export function laterContext<Input>(context: AttemptContext, input: Input, resul
   return { ...context, stepIdempotencyKey: idempotencyKey(context.caller, context.step, 'do'), input, result }
 }
 
-/** The async context of a running step. Used to reject saga calls that are nested inside a step. */
-class RunningStep {
+/** The async context of an attempt. It lets Holdfast refuse calls inside the attempt, and keeps what `judgeReturn` needs. */
+export class RunningStep {
   /** The run of its saga. */
   readonly run: AttemptLimits['run']
   /** The number of ids and random numbers that the step has generated. */
   drawn = 0
   /** The code of this attempt's calls of `hf.once` that have not failed, by store, and by scope and key. */
   onceCalls: Map<object, Map<string, string>> | undefined
+  /** The error of a refused call. It fails the attempt even if the code has caught it, because work was skipped. */
+  misuse: Error | undefined
+  hasFailedTransaction = false
+  /** The errors of the transactions that have failed because the store was away, unless they have committed since. */
+  outages: Map<unknown, unknown> | undefined
+  hasSucceeded = false
   readonly #subject: AttemptSubject
 
   constructor(run: AttemptLimits['run'], subject: AttemptSubject) {
     this.run = run
     this.#subject = subject
+  }
+
+  /** `transaction` identifies it among those of the attempt. */
+  transactionFailed(
+    transaction: unknown,
+    error: unknown,
+    { isOutage }: { readonly isOutage: boolean },
+  ): void {
+    this.hasFailedTransaction = true
+    if (isOutage) this.outages = (this.outages ?? new Map()).set(transaction, error)
+    else this.outages?.delete(transaction)
+  }
+
+  isOwnStore(store: Store): boolean {
+    return store === this.run.env.store
   }
 
   get sagaId(): string {
@@ -78,6 +104,8 @@ interface AttemptLimits {
     inContext<T>(run: () => Promise<T>): Promise<T>
     describe(phase: AttemptPhase, step: string): string
     readonly retryMs: number
+    readonly isJob: boolean
+    readonly env: { readonly store: Store }
   }
 }
 
@@ -89,7 +117,7 @@ export type AttemptSubject = Omit<AttemptContext, 'signal'> & {
 
 /**
  * Runs one attempt. If it times out or `signal` aborts, the attempt is aborted and has another
- * `abandonTimeoutMs` to finish. A result that arrives within that time is still returned.
+ * `abandonTimeoutMs` to finish. A result that arrives within that time is still returned, unless `judgeReturn` rejects it.
  * @throws the error of `work`, or AbortedError
  */
 export async function attemptOnce<T>(
@@ -195,7 +223,11 @@ export class SingleAttempt<T> {
 
   #begin(work: (attempt: SingleAttempt<T>) => Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
-      runningStep.run(new RunningStep(this.#limits.run, this.#subject), work, this).then(resolve, reject)
+      const running = new RunningStep(this.#limits.run, this.#subject)
+      runningStep.run(running, work, this).then((value) => {
+        running.hasSucceeded = true
+        resolve(value)
+      }, reject)
       this.#stopWaiting = () => reject(new AbortedError(this.signal.reason, true))
       if (this.#state === 'abandoned') this.#stopWaiting()
     })

@@ -1,6 +1,6 @@
 /**
  * Implements `s.all` and `s.race`. Branches run concurrently, and each branch numbers its calls separately.
- * A *closed* branch has an aborted signal: its open calls throw immediately, and it cannot begin new calls.
+ * A *closed* branch has an aborted signal: its open calls throw immediately, and no later call runs.
  */
 
 import { setMaxListeners } from 'node:events'
@@ -109,12 +109,12 @@ async function runBranches(
   const outcomes = new Map<string, BranchOutcome>()
   const decided = deferred<void>()
   const running = parts.map(async ({ key, code, nested }) => {
-    const start = async () => code(contextOf(nested) as never)
+    const start = () => nested.runCode(() => code(contextOf(nested) as never))
     const outcome = await (kind === 'race' ? racingBranch.run(nested, start) : start()).then(
       (value): BranchOutcome => ({ ok: true, value }),
       (error: unknown): BranchOutcome => ({ ok: false, error }),
     )
-    nested.close('ended')
+    nested.close()
     outcomes.set(key, outcome)
     if (decider === undefined && !branch.signal.aborted && (kind === 'race' || !outcome.ok)) {
       decider = key

@@ -1,7 +1,13 @@
+import { callFunction } from '../attempts/application-function.ts'
 import type { AttemptContext } from '../attempts/single-attempt.ts'
 import type { ForwardOptions } from '../definition.ts'
 import { never } from '../execution/active-calls.ts'
-import { type BranchPosition, type ContextOf, isDelivered } from '../execution/branch-position.ts'
+import {
+  type BranchPosition,
+  type ContextOf,
+  isDelivered,
+  type PositionedCall,
+} from '../execution/branch-position.ts'
 import { confirmAll } from '../execution/compensate.ts'
 import { REPLAYED } from '../execution/timeline.ts'
 import { commonSpec, perform } from './perform.ts'
@@ -14,22 +20,19 @@ export function callPivot(
   work: (context: AttemptContext) => unknown,
   options: ForwardOptions = {},
 ): Promise<unknown> {
-  const delivered = branch.begin('pivot', name, async (call) => {
+  async function pass(call: PositionedCall): Promise<unknown> {
     const { run, signal } = branch
     branch.assertRoot('pivot', name)
     const result = await perform(branch, call, {
       ...commonSpec(call.kind, name, options, null, []),
-      attempt: async (context) => work(context),
+      attempt: (context) => callFunction(context, work),
       compensate: undefined,
     })
     if (isDelivered(call)) return result
     await run.turn({ atMs: REPLAYED, signal }) // all reservations have registered their confirmation
     return (await confirmAll(run)) ? result : never()
-  })
-  const forward = delivered.then((result) => {
-    branch.close('pivot')
-    return Object.assign(contextOf(branch.afterPivot()), { result })
-  })
-  forward.catch(() => {})
-  return forward
+  }
+  return branch.begin('pivot', name, pass, (result) =>
+    Object.assign(contextOf(branch.afterPivot()), { result }),
+  )
 }

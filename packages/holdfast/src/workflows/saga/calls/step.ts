@@ -1,4 +1,5 @@
 import { HoldfastError } from '../../../core/errors/errors.ts'
+import { callFunction } from '../attempts/application-function.ts'
 import type { AttemptContext } from '../attempts/single-attempt.ts'
 import type { StepOptions } from '../definition.ts'
 import type { BranchPosition } from '../execution/branch-position.ts'
@@ -34,7 +35,7 @@ export function callPlainStep(
         ['compensate'],
       ),
       lacksBarrier: true,
-      attempt: async (context) => work(declared ? { ...context, input } : (context as never)),
+      attempt: (context) => callFunction(declared ? { ...context, input } : (context as never), work),
       compensate: wrapCompensation(options.compensate, input),
     })
   })

@@ -1,4 +1,5 @@
 import { checkArguments, isFunction } from '../../../core/validation/arguments.ts'
+import { callFunction } from '../attempts/application-function.ts'
 import { laterContext } from '../attempts/single-attempt.ts'
 import type { Tcc } from '../definition.ts'
 import type { BranchPosition } from '../execution/branch-position.ts'
@@ -15,9 +16,10 @@ export function callTcc(branch: BranchPosition, name: string, phases: Tcc<unknow
     return perform(branch, call, {
       ...common,
       lacksBarrier: true,
-      attempt: async (context) => phases.try(context),
+      attempt: (context) => callFunction(context, (own) => phases.try(own)),
       compensate: wrapCompensation(phases.cancel as never, undefined),
-      confirm: (context, result) => phases.confirm(laterContext(context, undefined, result)),
+      confirm: (context, result) =>
+        callFunction(laterContext(context, undefined, result), (own) => phases.confirm(own)),
     })
   })
 }

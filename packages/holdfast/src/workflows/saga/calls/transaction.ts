@@ -6,6 +6,7 @@ import type { BegunTransaction, Store } from '../../../store/store.ts'
 import { checkStepCall } from '../../participant/call-options.ts'
 import type { Participant } from '../../participant/participant.ts'
 import type { StepCall } from '../../participant/step.ts'
+import { callFunction } from '../attempts/application-function.ts'
 import { type AttemptContext, laterContext } from '../attempts/single-attempt.ts'
 import type { TransactionStepOptions } from '../definition.ts'
 import type { BranchPosition } from '../execution/branch-position.ts'
@@ -40,14 +41,17 @@ export function callTransaction(
       isFunction('the work', given),
       store !== undefined || 'on must be a result of holdfast(db)',
     )
-    const work: TransactionFunction = async (tx, context) => given(applicationTx(tx), context)
+    const work: TransactionFunction = (tx, context) =>
+      callFunction(context, (own) => given(applicationTx(tx), own))
     const common = { ...commonSpec(call.kind, name, options, null, ['compensate', 'on']), stores: [store] }
     const compensate =
       options.compensate === undefined
         ? undefined
         : (result: unknown): TransactionFunction =>
-            async (tx, context) =>
-              options.compensate?.(applicationTx(tx), laterContext(context, undefined, result))
+            (tx, context) =>
+              callFunction(laterContext(context, undefined, result), (own) =>
+                options.compensate?.(applicationTx(tx), own),
+              )
     if (store !== run.env.store) {
       const barrier = run.env.barriers.of(store, run.row.name)
       return perform(branch, call, {

@@ -6,6 +6,7 @@ import { ISOLATION_LEVELS } from '../../../store/transaction/transaction-options
 import { checkStepCall } from '../../participant/call-options.ts'
 import type { Participant } from '../../participant/participant.ts'
 import type { TwoPhase } from '../../two-phase/two-phase.ts'
+import { callFunction } from '../attempts/application-function.ts'
 import { type AttemptContext, type AttemptPhase, laterContext } from '../attempts/single-attempt.ts'
 import type { StepCoordinator, TwoPhaseStepOptions } from '../definition.ts'
 import type { BranchPosition } from '../execution/branch-position.ts'
@@ -59,12 +60,12 @@ export function callTwoPhase(
       ...commonSpec(call.kind, name, options, null, ['compensate', 'isolation', 'only']),
       stores: [...stores, twoPhase.decisionStore],
       attempt: (context, _row, supervisor) =>
-        run('do', context, supervisor, async (txs) => work(named(txs), context)),
+        run('do', context, supervisor, (txs) => callFunction(context, (own) => work(named(txs), own))),
       compensate:
         compensate &&
         (async (context, _result, { outcome }, supervisor) => {
           const reverse: TwoPhaseFunction = async (txs, _context, result) => {
-            await compensate(named(txs), laterContext(context, undefined, result))
+            await callFunction(laterContext(context, undefined, result), (own) => compensate(named(txs), own))
           }
           await run('compensate', context, supervisor, reverse, outcome === 'done')
           return undefined

@@ -7,6 +7,7 @@ import { checkSchema } from '../../../core/validation/standard-schema.ts'
 import { schemaOfSignal } from '../declared-signals.ts'
 import type { ReceiveOptions } from '../definition.ts'
 import { type BranchPosition, isDelivered, type PositionedCall } from '../execution/branch-position.ts'
+import type { SagaRun } from '../execution/saga-run.ts'
 import { REPLAYED } from '../execution/timeline.ts'
 import { type CallRow, STAGE, WAIT_MAX_MS } from '../journal/rows.ts'
 import { noteRefusal, type Signal } from '../journal/signals.ts'
@@ -46,9 +47,20 @@ export function callSleep(branch: BranchPosition, name: string, length: number |
         }),
       )
     const untilMs = row.dueAtMs as number
-    while (untilMs > run.env.nowMs()) await run.wait(untilMs, { for: 'timer', name: call.step }, signal)
-    await run.turn({ atMs: untilMs, rank: TIMER_RANK + row.beginOrder, isTimer: true, signal })
+    while (untilMs > run.env.nowMs() && !run.promises.hasReturned)
+      await run.wait(untilMs, { for: 'timer', name: call.step }, signal)
+    if (!run.promises.hasReturned)
+      await run.turn({ atMs: untilMs, rank: TIMER_RANK + row.beginOrder, isTimer: true, signal })
+    if (run.promises.hasReturned) await untilAborted(run, signal)
   })
+}
+
+/**
+ * Holds a sleep or a receive while its saga, which has returned, waits for its open steps. The abort comes after them, because no
+ * call runs after an abort.
+ */
+async function untilAborted(run: SagaRun, signal: AbortSignal): Promise<never> {
+  for (;;) await run.wait(undefined, undefined, signal)
 }
 
 export function callReceive(
@@ -135,11 +147,13 @@ export async function nextSignal(
     const signal = mailbox.peek(name, setAside)
     return signal === early || !isOver() || Number(signal?.sentAtMs) <= Number(untilMs) ? signal : undefined
   }
+  const isHeldBack = (): boolean => wait.for === 'signal' && run.promises.hasReturned
   await run.mayBegin(REPLAYED, closed)
   mailbox.waiters += 1
   try {
     for (;;) {
       closed.throwIfAborted()
+      if (isHeldBack()) await untilAborted(run, closed)
       const signal = inTime()
       if (signal === undefined && !isOver()) {
         await run.wait(untilMs ?? undefined, wait, closed)
@@ -155,8 +169,8 @@ export async function nextSignal(
           : { atMs: signal.sentAtMs, rank: signal.number }
       await run.turn({ ...event, signal: closed })
       // Another call may have taken the signal, or the timeline may have found an earlier one.
-      if (closed.aborted || (signal === undefined ? inTime() : mailbox.peek(name, setAside)) !== signal)
-        continue
+      const next = signal === undefined ? inTime() : mailbox.peek(name, setAside)
+      if (closed.aborted || isHeldBack() || next !== signal) continue
       if (signal !== undefined) mailbox.receive(signal.key, call.position)
       return signal
     }

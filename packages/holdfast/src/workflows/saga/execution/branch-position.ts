@@ -7,6 +7,8 @@ import { runningStep } from '../attempts/single-attempt.ts'
 import { type Drawn, seedOf } from '../journal/drawn-values.ts'
 import { type CallKind, type CallRow, STAGE } from '../journal/rows.ts'
 import { never } from './active-calls.ts'
+import { noteNotRun } from './calls-not-run.ts'
+import { LostReceives } from './lost-receives.ts'
 import type { SagaRun } from './saga-run.ts'
 
 /** One call that a saga's code makes, such as `s.step(…)`, with its position in the journal. */
@@ -31,12 +33,23 @@ const NAME_MAX = 100
 /** The maximum number of calls per saga. A replay loads all calls and blocks the event loop while it runs. */
 const CALLS_MAX = 10_000
 
+/** An invalid call fails without a turn of the event loop, so a loop that catches its error would freeze the process. */
+const INVALID_CALLS_MAX = 1_000
+
+/** How the code of a branch ends. The contexts before and after a pivot share it. */
+interface Ending {
+  hasThrownAbort: boolean
+  hasEnded: boolean
+  /** Makes the code count as ended, although it still awaits a call. */
+  giveUp(reason: unknown): void
+}
+
 interface BranchPositionOptions {
   /** The path of the branch, such as `book/flight/`. Empty for code outside any branch. */
   readonly path: string
   /**
-   * Aborts when the branch must stop. All open and later calls then throw the reason, unless the journal has
-   * recorded their delivery.
+   * Aborts when the branch must stop. All open calls then throw the reason, unless the journal has recorded their
+   * delivery. If none is open, the next call throws it. No later call runs or settles.
    */
   readonly signal: AbortSignal
   /** True if the saga has passed its pivot. */
@@ -57,7 +70,8 @@ export class BranchPosition {
   lastMs: number
   #drawn = 0
   #number = 0
-  #closed: 'pivot' | 'ended' | undefined
+  #isPastPivot = false
+  #ending: Ending = { hasThrownAbort: false, hasEnded: false, giveUp() {} }
   readonly #names = new Map<string, number>()
   /** Rejects the calls whose outcome the code has not received, by position. */
   readonly #undelivered = new Map<string, (reason: unknown) => void>()
@@ -71,28 +85,44 @@ export class BranchPosition {
     signal.addEventListener('abort', () => this.#rejectUndelivered(), { once: true })
   }
 
-  /** Returns a copy of this position for the calls after the pivot. */
+  /** Returns a copy of this position for the calls after the pivot, and rejects all later calls of this one. */
   afterPivot(): BranchPosition {
     const { run, path, signal, lastMs } = this
     const next = new BranchPosition(run, { path, signal, forward: true, lastMs })
     next.#number = this.#number
     next.#drawn = this.#drawn
+    next.#ending = this.#ending
     for (const [name, count] of this.#names) next.#names.set(name, count)
+    this.#isPastPivot = true
     return next
   }
 
+  /** Runs the code of the branch. Also rejects if the code goes on to make calls after its abort. */
+  runCode(code: () => unknown): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+      this.#ending.giveUp = reject
+      Promise.resolve(code()).then(resolve, reject)
+    })
+  }
+
   /** Rejects all later calls. */
-  close(why: 'pivot' | 'ended'): void {
-    this.#closed ??= why
+  close(): void {
+    this.#ending.hasEnded = true
+    this.run.receives?.noteProgress(this.run.timeline, this.path)
   }
 
   /**
-   * Assigns the call its position and name, then runs `work`. The returned promise never causes an unhandled
-   * rejection, even if the saga's code does not await it.
+   * Assigns the call its position and name, then runs `work`. The code receives the result of `onDelivered`, if that is given.
+   * The returned promise never causes an unhandled rejection, even if the saga's code does not await it.
    */
-  begin<T>(kind: CallKind, name: string, work: (call: PositionedCall) => Promise<T>): Promise<T> {
-    const { run } = this
-    if (run.over) return never()
+  begin<T>(
+    kind: CallKind,
+    name: string,
+    work: (call: PositionedCall) => Promise<T>,
+    onDelivered?: (value: T) => T,
+  ): Promise<T> {
+    const { run, path, signal } = this
+    if (run.over || this.#stopsCode(name)) return never()
     let call: PositionedCall
     try {
       this.assertUsable(name)
@@ -100,19 +130,62 @@ export class BranchPosition {
       call = this.#next(kind, name)
       if (call.row !== undefined && !this.#matchesRow(call, call.row)) return never()
     } catch (error) {
-      const rejected = Promise.reject(error)
-      rejected.catch(() => {})
-      return rejected
+      if (this.#ending.hasEnded && path !== '') noteNotRun(run, `${path}${name}`)
+      run.invalidCalls.push(error)
+      return run.promises.handOut(kind, `${path}${name}`, signal, Promise.reject(error))
     }
-    if (call.row === undefined && run.calls.size >= CALLS_MAX && !this.#isEnding && !run.env.dry) {
-      // Mark the saga as stuck instead of throwing, because a loop that catches the error would never end.
-      run.stuck(new HoldfastError('SAGA_TOO_LONG', { maxCalls: CALLS_MAX }), undefined)
-      return never()
-    }
+    run.receives?.noteProgress(run.timeline, path)
+    if (call.row === undefined && this.#becomesStuck(kind, name)) return never()
     run.enter()
-    const done = this.#deliver(call, work)
-    done.catch(() => {})
-    return done
+    const delivered = this.#deliver(call, work)
+    // No code of the application holds the promise of a job's call.
+    if (run.env.definition.kind === 'job') return delivered
+    const promise = run.promises.handOut(
+      kind,
+      call.step,
+      signal,
+      onDelivered ? delivered.then(onDelivered) : delivered,
+    )
+    if (kind === 'receive') {
+      run.receives ??= new LostReceives()
+      run.receives.add(run.timeline, { name, path, promise }, delivered)
+    }
+    return promise
+  }
+
+  /** Returns true if the call must never settle. If it threw, a loop that catches the error would never yield to the event loop. */
+  #stopsCode(name: string): boolean {
+    const { run, path } = this
+    const ending = this.#ending
+    // A replay may still be on its way to recorded calls, if the code awaits a promise that is not a saga call.
+    if (ending.hasThrownAbort && runningStep.getStore()?.run !== run && !this.#hasRowsAhead()) {
+      noteNotRun(run, `${path}${name}`)
+      ending.giveUp(this.signal.reason)
+      return true
+    }
+    if (run.invalidCalls.length < INVALID_CALLS_MAX) return false
+    const error = run.invalidCalls.at(-1)
+    if (this.#isEnding || run.env.dry || (ending.hasEnded && path === '')) ending.giveUp(error)
+    else run.stuck(error, undefined)
+    return true
+  }
+
+  /** Makes the saga stuck if a new call must not run. The code could catch an error, and go on as if the call had failed. */
+  #becomesStuck(kind: CallKind, name: string): boolean {
+    const { run } = this
+    if (this.#isEnding || run.env.dry) return false
+    if (run.calls.size >= CALLS_MAX)
+      run.stuck(new HoldfastError('SAGA_TOO_LONG', { maxCalls: CALLS_MAX }), undefined)
+    else if (kind === 'receive' && run.receives?.has(name)) {
+      const problem =
+        'the code has gone on without an earlier receive of this name, as after Promise.race, and that one would take the signal; ' +
+        'use s.race, which aborts its losers, or s.all for concurrent branches'
+      run.stuck(
+        new HoldfastError('CONFIG_INVALID', { subject: `receive "${name}"`, problems: [problem] }),
+        undefined,
+      )
+    }
+    return run.over
   }
 
   /** Runs the work, and hands its outcome to the code when the timeline allows it. */
@@ -145,6 +218,7 @@ export class BranchPosition {
         (error: unknown) => {
           // A group passes on the error of its branch.
           if (!run.thrownBy.has(error)) run.thrownBy.set(error, position)
+          if (run.calls.get(position) === undefined && !signal.aborted) run.invalidCalls.push(error)
           onEnded(() => reject(error))
         },
       )
@@ -155,6 +229,7 @@ export class BranchPosition {
   #noteDelivery(position: string, isRecorded: boolean): void {
     const { run } = this
     const row = run.calls.get(position) as CallRow
+    run.invalidCalls.length = 0
     // A transaction step may have written its number itself.
     const isNumbered = isRecorded || (row.deliveryOrder > 0 && row.deliveryOrder === run.timeline.lastOrder)
     if (!isNumbered) run.put({ ...row, deliveryOrder: run.timeline.nextOrder() })
@@ -163,6 +238,7 @@ export class BranchPosition {
 
   #rejectUndelivered(): void {
     if (this.run.over) return
+    this.#ending.hasThrownAbort ||= this.#undelivered.size > 0
     for (const reject of this.#undelivered.values()) reject(this.signal.reason)
     this.#undelivered.clear()
     this.run.timeline.advance()
@@ -188,8 +264,8 @@ export class BranchPosition {
           'a branch of s.race must use its own context: write (b) => b.step(…), not () => s.step(…)',
         ],
       })
-    if (this.#closed === 'pivot') throw new HoldfastError('PIVOT_PASSED', { step: name })
-    if (this.#closed === 'ended')
+    if (this.#isPastPivot) throw new HoldfastError('PIVOT_PASSED', { step: name })
+    if (this.#ending.hasEnded)
       throw new HoldfastError('CONFIG_INVALID', {
         subject: `"${name}"`,
         problems: [
@@ -290,6 +366,8 @@ export class BranchPosition {
   /** Implements `s.patched`: returns true if the saga takes the new code path. */
   patched(id: string): boolean {
     const { run, path } = this
+    // An error would keep a loop that catches it from ever reaching a call that stops it.
+    if (this.#ending.hasEnded) return false
     this.assertUsable(id)
     const position = `${path}${this.#number}`
     const step = `${path}${id}`

@@ -10,6 +10,8 @@ interface RecordedTransaction extends Pick<CallRow, 'position' | 'stage'> {
   /** True if an earlier attempt may have committed. The row is then read first, so that the work does not run in vain. */
   readonly mayExist: boolean
   readonly options: TransactionOptions
+  /** If this returns true, a refusal says nothing about the run, which may have moved on. */
+  readonly hasAttemptEnded?: () => boolean
 }
 
 /**
@@ -18,7 +20,7 @@ interface RecordedTransaction extends Pick<CallRow, 'position' | 'stage'> {
  */
 export async function commitWithRow(
   run: SagaRun,
-  { position, stage, mayExist, options }: RecordedTransaction,
+  { position, stage, mayExist, options, hasAttemptEnded }: RecordedTransaction,
   work: (tx: BegunTransaction) => Promise<CallRow>,
 ): Promise<CallRow> {
   if (mayExist) {
@@ -38,7 +40,7 @@ export async function commitWithRow(
     return written
   } catch (error) {
     if (refusalOf(error) === 'stale') {
-      run.lose(staleEpochError(run.writer.author))
+      if (!hasAttemptEnded?.()) run.lose(staleEpochError(run.writer.author))
       throw staleEpochError(run.writer.author)
     }
     const earlier = await readCall(run, position)

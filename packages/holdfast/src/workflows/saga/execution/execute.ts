@@ -4,6 +4,7 @@ import { HoldfastError } from '../../../core/errors/errors.ts'
 import type { Reason } from '../journal/rows.ts'
 import { encodeSagaResult } from '../journal/value.ts'
 import type { BranchPosition } from './branch-position.ts'
+import { withCallsNotRun } from './calls-not-run.ts'
 import type { CompensationCause } from './cancellation.ts'
 import { compensateSaga, compensateUnknownCalls, confirmAll } from './compensate.ts'
 import { registerFailureCallback } from './failure-callback.ts'
@@ -26,9 +27,12 @@ export async function executeSaga(
   try {
     registerFailureCallback(run)
     if (!run.env.dry && !prepare(run)) return
-    const ended = await runCode(run, code)
-    root.close('ended')
-    await finish(run, ended)
+    const ended = await runCode(run, () => root.runCode(code))
+    if (run.over) return
+    run.timeline.expectNoCalls()
+    const settled = ended.kind === 'returned' ? await afterReturn(run, ended) : ended
+    root.close()
+    await finish(run, settled, { hasReturned: ended.kind === 'returned' })
   } catch (error) {
     if (run.over) return
     run.stuck(error, undefined)
@@ -43,10 +47,10 @@ function prepare(run: SagaRun): boolean {
     run.stuck(new Error(died), undefined)
     return false
   }
-  const { cancellation, timeline, mailbox } = run
+  const { cancellation, timeline } = run
   const leftMs = (deadlineAtMs ?? Infinity) - run.env.nowMs()
-  // A saga that has begun may have been waiting for a signal, which then competes with the cancellation.
-  if (run.calls.size === 0 && !(hasBegun && mailbox.hasSignals)) {
+  // A saga that has begun may have been waiting for a signal, which leaves no row. Its code must see the abort.
+  if (run.calls.size === 0 && !(hasBegun && !run.isJob)) {
     if (run.isCancelRequested) cancellation.request('cancellation')
     if (leftMs <= 0) cancellation.request('time-out')
     const { cause } = cancellation
@@ -92,17 +96,42 @@ async function runCode(run: SagaRun, code: () => Promise<unknown>): Promise<Sett
   }
 }
 
-async function finish(run: SagaRun, ended: Settled): Promise<void> {
-  if (run.over) return
+/**
+ * Waits for the steps that the code has left open, with their retries and with the steps that follow them. A cancellation and the time
+ * limit abort them, and so end the wait. Returns the first failure that has no handler, or else `returned`.
+ */
+async function afterReturn(run: SagaRun, returned: Settled): Promise<Settled> {
+  const { promises } = run
   // A replay can reach the end of the code before the timeline has released a cancellation.
-  if (ended.kind === 'returned' && run.isCancelRequested) run.cancellation.request('cancellation')
+  if (run.isCancelRequested) run.cancellation.request('cancellation')
+  promises.hasReturned = true
+  if (promises.hasOpenWork) {
+    run.wake() // the waits give up their timers
+    do {
+      await run.pause(Promise.all(promises.openSteps))
+      await run.quiet()
+    } while (promises.openSteps.size > 0)
+  }
   run.disarm() // a later deadline comes too late, and the store decides about a later cancellation
-  run.timeline.expectNoCalls()
-  // Let active calls finish even if the code did not await them. Then abort the calls that are only waiting.
-  if (ended.kind === 'returned' || run.openCalls.size === 0) await run.quiet()
+  const { unhandled, late } = await promises.failures()
+  if (run.over || run.timeline.isFrozen) return returned
+  for (const { step, error } of late)
+    run.env.log.warn('a step failed after its saga had returned', { ...run.logFields, step, error })
+  return unhandled[0] === undefined ? returned : { kind: 'threw', error: unhandled[0].error }
+}
+
+async function finish(
+  run: SagaRun,
+  ended: Settled,
+  { hasReturned }: { hasReturned: boolean },
+): Promise<void> {
+  if (run.over) return
+  run.disarm()
+  // Unless open calls must be aborted at once, let the timeline deliver the outcomes that it has.
+  if (hasReturned || run.openCalls.size === 0) await run.quiet()
   // A call was held back for the next run, and must not be skipped.
   if (run.timeline.isFrozen && !run.env.dry) return run.leave()
-  if (run.hasOtherCalls && !run.cancellation.pivotPassed) {
+  if (run.hasOtherCalls && (hasReturned || !run.cancellation.pivotPassed)) {
     run.cancellation.abortCalls(
       new HoldfastError('SAGA_CANCELLED', {
         ...run.subject,
@@ -154,7 +183,8 @@ async function compensateAndEnd(run: SagaRun, cause: CompensationCause): Promise
   if (await compensateSaga(run, cause)) await endCompensated(run, cause)
 }
 
-function endCompensated(run: SagaRun, { kind, error }: CompensationCause): Promise<void> {
+function endCompensated(run: SagaRun, { kind, error: cause }: CompensationCause): Promise<void> {
+  const error = withCallsNotRun(run, cause)
   // Only a saga whose error has a group counts as one that gave up. See the column `cause`.
   const { group: _, ...quiet } = error
   return run.end({

@@ -28,7 +28,7 @@ export function registerFailureCallback(run: SagaRun): void {
     async compensate(attempt, _result, row) {
       const { error } = run.cancellation.cause as CompensationCause
       await runJobAttempt(run, row, attempt, (context) =>
-        onFailure(restoreError(error), { ...context, input: decodeResult(run.row.input) }),
+        onFailure(restoreError(error), Object.assign(context, { input: decodeResult(run.row.input) })),
       )
       return undefined
     },

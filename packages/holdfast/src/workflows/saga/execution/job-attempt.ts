@@ -7,23 +7,29 @@
  * Invariants:
  * - An attempt uses a name for one transaction only. A second use would get the stored result, and silently skip its writes.
  * - An attempt ends after its transactions. Otherwise the job could complete, and its end would refuse their commits.
+ * - If an attempt has failed, its other branches can still record what they have done. The store refuses their transactions once
+ *   the job was claimed again, has begun its `onFailure`, or has ended. See `writeCall`.
  */
 
+import { setMaxListeners } from 'node:events'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import * as v from 'valibot'
 import { HoldfastError } from '../../../core/errors/errors.ts'
 import { checkArguments, isFunction, isName } from '../../../core/validation/arguments.ts'
 import { decodeResult } from '../../../core/validation/codec.ts'
 import { durationMs, type EntriesOf, resolveOptions } from '../../../core/validation/option-schemas.ts'
+import { blame, type Evidence } from '../../../primitives/callback/blame.ts'
 import { runApplicationCode } from '../../../primitives/callback/run-application-code.ts'
 import { applicationTx, refuseNesting } from '../../../store/orm/application-tx.ts'
 import { isolation } from '../../../store/transaction/transaction-options.ts'
-import type { AttemptContext } from '../attempts/single-attempt.ts'
+import { judgeReturn } from '../attempts/application-function.ts'
+import { type AttemptContext, type RunningStep, runningStep } from '../attempts/single-attempt.ts'
 import type { JobContext, JobTransactionOptions } from '../job-context.ts'
 import { type CallRow, markerRow, STAGE } from '../journal/rows.ts'
 import { encodeSagaResult } from '../journal/value.ts'
 import { commitWithRow } from './commit-with-row.ts'
 import type { SagaRun } from './saga-run.ts'
+import { type Begin, withSimulatedCrashes } from './simulated-crashes.ts'
 
 const NAME_MAX = 400
 
@@ -32,47 +38,56 @@ const Options = v.object({
   timeoutMs: v.optional(durationMs(), 60_000),
 } satisfies EntriesOf<JobTransactionOptions>)
 
+/** The open transactions of attempts that have failed, by the identity of their job. */
+const leftOpen = new Map<string, Set<Promise<unknown>>>()
+
 /** Calls `work` with its context, and waits for the transactions that it has left open. `call` is the row of the attempt. */
-export async function runJobAttempt(
+export function runJobAttempt(
   run: SagaRun,
   call: CallRow,
   attempt: AttemptContext,
   work: (context: JobContext<unknown>) => unknown,
 ): Promise<unknown> {
   const transactions = new JobTransactions(run, call, attempt)
-  let result: unknown
-  try {
-    result = await work({
-      id: run.id,
-      get idempotencyKey() {
-        return attempt.idempotencyKey
-      },
-      attempt: attempt.attempt,
-      startedAt: new Date(run.row.startedAtMs),
-      get signal() {
-        return attempt.signal
-      },
-      transaction: (name, inner, options) => transactions.begin(name, inner, options) as Promise<never>,
-    })
-  } catch (error) {
-    await transactions.close()?.catch(() => {})
-    throw error
-  }
-  await transactions.close()
-  if (transactions.misuse !== undefined) throw transactions.misuse
-  return result
+  const begin: Begin = (name, inner, options) => transactions.begin(name, inner, options)
+  return judgeReturn(attempt, async (readSignal) => {
+    const callWith = (transaction: Begin) =>
+      work({
+        id: run.id,
+        get idempotencyKey() {
+          return attempt.idempotencyKey
+        },
+        attempt: attempt.attempt,
+        startedAt: new Date(run.row.startedAtMs),
+        get signal() {
+          return readSignal()
+        },
+        transaction: transaction as JobContext<unknown>['transaction'],
+      })
+    // This attempt may read which items those transactions have marked as done.
+    if (leftOpen.has(run.identity)) await Promise.allSettled(leftOpen.get(run.identity) ?? [])
+    try {
+      const result = await (run.env.alwaysReplay
+        ? withSimulatedCrashes(run, call, begin, callWith)
+        : callWith(begin))
+      await transactions.end('returned')
+      return result
+    } catch (error) {
+      await transactions.end('threw')?.catch(() => {})
+      throw error
+    }
+  })
 }
 
 class JobTransactions {
   readonly #run: SagaRun
   readonly #call: CallRow
   readonly #attempt: AttemptContext
+  readonly #running = runningStep.getStore() as RunningStep
   /** The names of the transactions that are open or have committed. */
   readonly #names = new Set<string>()
   readonly #open = new Set<Promise<unknown>>()
-  #isClosed = false
-  /** The error for a repeated name. It fails the attempt even if the job has caught it, because writes were skipped. */
-  misuse: Error | undefined
+  #end: 'returned' | 'threw' | undefined
 
   constructor(run: SagaRun, call: CallRow, attempt: AttemptContext) {
     this.#run = run
@@ -81,22 +96,29 @@ class JobTransactions {
   }
 
   begin(name: string, work: (tx: unknown) => unknown, options: unknown): Promise<unknown> {
+    const { identity } = this.#run
+    const open = this.#end === 'threw' ? (leftOpen.get(identity) ?? new Set()) : this.#open
+    if (open !== this.#open) leftOpen.set(identity, open)
     // The caller gets the last promise of the chain, so that Node reports a failure that nobody handles.
-    const ended: Promise<unknown> = this.#commit(name, work, options).finally(() => this.#open.delete(ended))
-    this.#open.add(ended)
+    const ended: Promise<unknown> = this.#commit(name, work, options).finally(() => {
+      open.delete(ended)
+      if (open !== this.#open && open.size === 0) leftOpen.delete(identity)
+    })
+    open.add(ended)
     return ended
   }
 
-  /** Refuses further transactions once the open ones have ended. Rejects if one of those has failed. */
-  close(): Promise<void> | undefined {
-    this.#isClosed = this.#open.size === 0
-    return this.#isClosed ? undefined : this.#awaitOpen()
+  /** Ends the attempt once its open transactions have ended. Rejects if one of those has failed. */
+  end(how: 'returned' | 'threw'): Promise<void> | undefined {
+    if (this.#open.size > 0) return this.#awaitOpen(how)
+    this.#end = how
+    return undefined
   }
 
-  async #awaitOpen(): Promise<void> {
+  async #awaitOpen(how: 'returned' | 'threw'): Promise<void> {
     const outcomes = await Promise.allSettled(this.#open)
     await nextTurn() // the code that awaits them may begin its next transaction
-    await this.close()
+    await this.end(how)
     for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason
   }
 
@@ -107,21 +129,35 @@ class JobTransactions {
     refuseNesting(subject, this.#run.env.store)
     checkArguments(
       subject,
-      !this.#isClosed || `the attempt has ended before "${name}" began; await each transaction`,
+      this.#end !== 'returned' || `the attempt has ended before "${name}" began; await each transaction`,
     )
     if (this.#names.has(name)) {
       const problem =
         `this attempt has already used the name "${name}", and a name commits only once per job; ` +
-        `give each transaction its own name, such as "mail 17"`
-      this.misuse = new HoldfastError('CONFIG_INVALID', { subject, problems: [problem] })
-      throw this.misuse
+        "put the item's id into each name, and not its position in a list"
+      this.#running.misuse = new HoldfastError('CONFIG_INVALID', { subject, problems: [problem] })
+      throw this.#running.misuse
     }
-    this.#attempt.signal.throwIfAborted()
     this.#names.add(name)
+    const evidence: Evidence = { hasBegun: false }
     try {
-      return decodeResult((await this.#write(name, work, options)).result)
+      this.#attempt.signal.throwIfAborted()
+      const { result } = await this.#write(name, work, options, evidence)
+      this.#running.outages?.delete(name)
+      return decodeResult(result)
     } catch (error) {
       this.#names.delete(name)
+      this.#running.transactionFailed(name, error, { isOutage: blame(error, evidence) !== 'callback' })
+      // Nobody awaits the other branches of a `Promise.all` that has failed.
+      if (this.#end === 'threw')
+        this.#run.env.log.warn(
+          'a transaction that began after its attempt had failed did not commit; use Promise.allSettled',
+          {
+            ...this.#run.logFields,
+            transaction: name,
+            error,
+          },
+        )
       throw error
     }
   }
@@ -130,21 +166,24 @@ class JobTransactions {
     name: string,
     work: (tx: unknown) => unknown,
     options: v.InferOutput<typeof Options>,
+    evidence: Evidence,
   ): Promise<CallRow> {
     const run = this.#run
     const { env } = run
     const { signal, attempt } = this.#attempt
+    setMaxListeners(0, signal) // each open transaction listens
     const row: CallRow = {
       ...markerRow('job-transaction', null, this.#call.beginOrder, env.nowMs()),
       position: `${this.#call.position}/${name}`,
       step: name,
     }
     const turns = env.transactions.turnsOf(run.row.name, [env.store])
-    return runApplicationCode({ turns, signal, timeoutMs: options.timeoutMs }, (supervisor) => {
+    return runApplicationCode({ turns, signal, timeoutMs: options.timeoutMs, evidence }, (supervisor) => {
       const recorded = {
         position: row.position,
         stage: STAGE.settled,
-        mayExist: attempt > 1 || env.guard.epoch > 1n,
+        mayExist: attempt > 1 || env.guard.epoch > 1n || env.alwaysReplay,
+        hasAttemptEnded: () => this.#end !== undefined || signal.aborted,
         options: { ...options, ...supervisor.limits, signal },
       }
       return commitWithRow(run, recorded, async (tx) => {

@@ -1,5 +1,5 @@
 import type { CallRow } from '../journal/rows.ts'
-import { CANCEL, type Signal } from '../journal/signals.ts'
+import { isForReceive, type Signal } from '../journal/signals.ts'
 
 /** Holds the signals of one saga and hands out each signal once, oldest first. */
 export class Mailbox {
@@ -33,9 +33,10 @@ export class Mailbox {
     return this.#byName.get(name)?.find(({ key }) => !this.#receivers.get(key)?.size && !setAside?.has(key))
   }
 
-  /** True if the saga has a signal that is not a cancellation. */
-  get hasSignals(): boolean {
-    return this.#byName.size > (this.#byName.has(CANCEL) ? 1 : 0)
+  /** Returns the signals of the application that no call has received. */
+  unread(): Signal[] {
+    const all = [...this.#byName.values()].flat()
+    return all.filter((signal) => isForReceive(signal) && !this.#receivers.get(signal.key)?.size)
   }
 
   /**

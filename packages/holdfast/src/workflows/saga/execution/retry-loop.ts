@@ -31,6 +31,7 @@ import { never } from './active-calls.ts'
 import { EarlierAttempts } from './earlier-attempts.ts'
 import { retryStatement } from './retry-statement.ts'
 import type { SagaRun } from './saga-run.ts'
+import { SimulatedCrash } from './simulated-crashes.ts'
 import { REPLAYED } from './timeline.ts'
 
 export type RetryLoopResult<T> =
@@ -187,12 +188,12 @@ function outcomeOfFirst<T>(
     (thrown) => {
       const { error, unknown, isRunning } = failureOf(run, first.call, checkEpoch(thrown, first))
       if (isRunning && !run.over) run.abandon(first)
-      return { error, unknown, counts: !isUnavailable(error) }
+      return { error, unknown, counts: countsAsAttempt(run, error) }
     },
   )
 }
 
-/** Makes one attempt. Returns undefined if the run or the call was stopped while it waited for a connection. */
+/** Makes one attempt. Returns undefined if the run or the call was stopped while it waited for a connection, and after a simulated crash. */
 async function attemptInTurn<T>(
   run: SagaRun,
   call: CallRow,
@@ -231,15 +232,25 @@ async function attemptInTurn<T>(
     if (ended === undefined && !rules.parkIfYielding()) await run.mayBegin(REPLAYED, signal)
     return ended
   } catch (thrown) {
-    if (!hasTurn) return undefined
+    if (!hasTurn || thrown instanceof SimulatedCrash) return undefined
     const { error, unknown, isRunning } = failureOf(run, call, checkEpoch(thrown, context))
     if (isRunning && !run.over) run.abandon(current)
     return {
       error,
       unknown,
-      counts: stores ? transactions.counts(context.idempotencyKey, error, evidence) : !isUnavailable(error),
+      counts: stores
+        ? transactions.counts(context.idempotencyKey, error, evidence)
+        : countsAsAttempt(run, error),
     }
   }
+}
+
+/**
+ * A job may have had its effect before a connection broke, so only its own error can say that the attempt is free. Its next
+ * attempt waits for the journal, so an outage of the store costs it at most one.
+ */
+function countsAsAttempt({ isJob }: SagaRun, error: unknown): boolean {
+  return isJob ? Object(error).isUnavailable !== true : !isUnavailable(error)
 }
 
 /** A participant's epoch would become that of the saga, and could overflow. An implausible one fails the call. */

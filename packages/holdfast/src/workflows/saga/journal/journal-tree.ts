@@ -2,7 +2,7 @@ import { sql } from '../../../store/sql/sql.ts'
 import type { TransactionBase } from '../../../store/store.ts'
 import { readCalls } from './call-statements.ts'
 import { currentState } from './current-state.ts'
-import { begunJobRow, type CallRow, childOf, type SagaRow, STAGE } from './rows.ts'
+import { begunJobRow, type CallRow, childOf, ON_FAILURE_PATH, type SagaRow, STAGE } from './rows.ts'
 import type { SagaState } from './states.ts'
 
 /** The journal of a saga, with those of its descendants. */
@@ -20,6 +20,8 @@ export interface JournalTree extends Pick<SagaRow, 'id' | 'incarnation' | 'name'
   readonly isDeduplicated: boolean
   readonly waitsForCode: boolean
   readonly calls: readonly CallRow[]
+  /** The names of the transactions that a job's `onFailure` has committed. */
+  readonly ofOnFailure: readonly string[]
   /** By the name of their call. Omits a child that was never started. */
   readonly children: ReadonlyMap<string, JournalTree>
 }
@@ -47,6 +49,10 @@ export async function readTrees(tx: Reader, ids: readonly string[]): Promise<Jou
     tx,
     rows.map((row) => Number(row.incarnation)),
   )
+  const ofOnFailure = await readOfOnFailure(
+    tx,
+    rows.flatMap((row) => (row.kind === 'job' && row.ended_at_ms !== null ? Number(row.incarnation) : [])),
+  )
   const trees: JournalTree[] = []
   for (const row of rows) {
     const saga = { id: row.id, incarnation: Number(row.incarnation) }
@@ -67,10 +73,21 @@ export async function readTrees(tx: Reader, ids: readonly string[]): Promise<Jou
       isDeduplicated: row.dedup_key !== null,
       waitsForCode: row.waits_for === 'code',
       calls,
+      ofOnFailure: ofOnFailure
+        .filter((call) => Number(call.incarnation) === saga.incarnation)
+        .map(({ step }) => step),
       children: await readChildren(tx, saga, calls),
     })
   }
   return trees
+}
+
+async function readOfOnFailure(tx: Reader, incarnations: readonly number[]) {
+  if (incarnations.length === 0) return []
+  return tx.query<{ incarnation: unknown; step: string }>(
+    sql`select incarnation, step from ${tx.store.table('saga_call')} where ${tx.store.dialect.isOneOf(sql`incarnation`, 'bigint', incarnations)}
+      and position like ${`${ON_FAILURE_PATH}%`} order by began_at_ms, step`,
+  )
 }
 
 /** Returns the call of a job whose first attempt runs or has succeeded. Only the job's own row tells of it. */

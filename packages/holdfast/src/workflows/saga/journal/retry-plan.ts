@@ -38,6 +38,8 @@ export interface RetryPlan {
   readonly repeats: readonly string[]
   /** The names of the compensated calls that run again, although they may have used an id that stays. */
   readonly reusers: readonly string[]
+  /** The names of the transactions with which `onFailure` may have reversed the work of a job. The job does not do that work again. */
+  readonly reversals: readonly string[]
   /** Why the saga cannot continue, even if the operator accepts the repeats. */
   readonly refusal: string | undefined
 }
@@ -56,7 +58,8 @@ export function planRetry(saga: JournalTree, { from, corrected, hasDrawnInput }:
   const calls = saga.calls.filter(({ step }) => step !== '')
   const first = from === undefined ? corrected : findCall(calls, from)
   const refusal = from !== undefined && first === undefined ? noSuchCall(from, calls) : refusalToCut(saga)
-  if (refusal !== undefined) return { saga, kept: [], children: [], repeats: [], reusers: [], refusal }
+  if (refusal !== undefined)
+    return { saga, kept: [], children: [], repeats: [], reusers: [], reversals: [], refusal }
 
   const forced = new Set(from === undefined ? [] : callsFrom(first as CallRow, calls))
   const cut = findCut(saga, calls, forced, first)
@@ -107,6 +110,10 @@ export function planRetry(saga: JournalTree, { from, corrected, hasDrawnInput }:
       ),
       ...children.flatMap(([step, plan]) => plan.reusers.map((inner) => `${step}/${inner}`)),
     ],
+    reversals: [
+      ...saga.ofOnFailure,
+      ...children.flatMap(([step, plan]) => plan.reversals.map((inner) => `${step}/${inner}`)),
+    ],
     refusal: refusalOfChildren(saga, dropped, children),
   }
 }
@@ -133,6 +140,7 @@ const WITHOUT_EFFECT: ReadonlySet<CallKind> = new Set([
   'compensate',
   'confirm',
   'seeds',
+  'not-run',
 ])
 
 // --- the cut -----------------------------------------------------------------------------------------------

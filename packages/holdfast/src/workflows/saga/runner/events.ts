@@ -1,11 +1,21 @@
 /** The statements with which a runner collects the events of its kinds. */
 
+import type { Log } from '../../../core/diagnostics/log.ts'
 import { hiddenLimit, unindexed } from '../../../store/sql/planner.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
+import { logUnread } from '../execution/leave-memory.ts'
 import { kindsAs } from '../journal/columns.ts'
 import type { Holder } from '../journal/holders.ts'
-import { CANCEL, type Signal, type SignalRow, selectSignals, toSignal } from '../journal/signals.ts'
+import {
+  CANCEL,
+  isForReceive,
+  readReceived,
+  type Signal,
+  type SignalRow,
+  selectSignals,
+  toSignal,
+} from '../journal/signals.ts'
 
 /**
  * Returns the SQL after WHERE for the unread events of the kind `g.kind`, oldest first. An event is for the holder of
@@ -34,15 +44,15 @@ export async function readEvents(store: Store, kinds: readonly string[], owner: 
 }
 
 /**
- * Marks events as read, and returns their number. `delivered` are those that sagas in memory have received.
+ * Marks events as read. Returns their number, and the `others` that have woken no saga. `delivered` are those that sagas in memory have received.
  * The sagas of the `others` are woken. An event stays unread if its saga is locked or is still marked as held,
  * for example while it is being parked.
  */
-export function markRead(
+export async function markRead(
   store: Store,
   { owner, leaseEpoch }: Holder,
   { delivered, others }: { readonly delivered: readonly Signal[]; readonly others: readonly Signal[] },
-): Promise<number> {
+): Promise<{ count: number; missed: readonly Signal[] }> {
   const { dialect, table } = store
   const all = [...delivered, ...others]
   const among = (column: string, signals: readonly Signal[], field: 'number' | 'incarnation' | 'sagaId') =>
@@ -65,7 +75,8 @@ export function markRead(
       and (${among('incarnation', woken, 'incarnation')} or (select s.incarnation = e.incarnation and s.ended_at_ms is null
         and (s.held_epoch is null or s.holder <> ${owner} or s.held_epoch <> ${leaseEpoch} or not (${among('incarnation', delivered, 'incarnation')}))
         from ${table('saga')} as s where s.id = e.saga_id) is not true)`
-  if (others.length === 0) return store.autocommitExecute(mark([]), { urgent: true })
+  if (others.length === 0)
+    return { count: await store.autocommitExecute(mark([]), { urgent: true }), missed: [] }
   const isCancelled = among(
     'incarnation',
     others.filter(({ name }) => name === CANCEL),
@@ -85,8 +96,25 @@ export function markRead(
           returning incarnation`,
       )
       const reached = new Set(woken.map((row) => Number(row.incarnation)))
-      return tx.execute(mark(others.filter(({ incarnation }) => reached.has(incarnation))))
+      const count = await tx.execute(mark(others.filter(({ incarnation }) => reached.has(incarnation))))
+      return { count, missed: others.filter(({ incarnation }) => !reached.has(incarnation)) }
     },
     { isolation: 'read-committed', urgent: true },
   )
+}
+
+/** Logs the signals that were committed while their saga was ending, so that its run has never seen them. */
+export async function logTooLate(store: Store, log: Log, missed: readonly Signal[]): Promise<void> {
+  const signals = missed.filter(isForReceive)
+  if (signals.length === 0) return
+  const ids = signals.map(({ sagaId }) => sagaId)
+  const ended = await store.read<{ name: string; incarnation: unknown }>(
+    sql`select name, incarnation from ${store.table('saga')}
+      where ${store.dialect.isOneOf(sql`id`, 'text', ids)} and ${unindexed(sql`ended_at_ms is not null`)}`,
+  )
+  for (const { name, incarnation } of ended) {
+    const isReceived = await readReceived({ store, query: store.read }, Number(incarnation))
+    for (const signal of signals)
+      if (signal.incarnation === Number(incarnation) && !isReceived(signal)) logUnread(log, name, signal)
+  }
 }

@@ -27,8 +27,9 @@ export interface SagaRunnerOptions {
   /** How long to wait for an aborted step to end. After that, its outcome is unknown. Default 5,000. */
   readonly abandonTimeoutMs?: number | undefined
   /**
-   * Replays every saga after each call. Use it in tests, to find code that is not deterministic: a mismatch
-   * then makes the saga stuck. Default false.
+   * Interrupts work as a crash would, so that your tests show what it would repeat or skip. A saga is replayed after each call,
+   * and becomes stuck if its code is not deterministic. A job runs again after each of its first 100 transactions, and once after
+   * its end. That costs no attempt. Default false.
    */
   readonly alwaysReplay?: boolean | undefined
 }

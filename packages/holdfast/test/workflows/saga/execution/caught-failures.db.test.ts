@@ -204,9 +204,9 @@ describe.each(inThisRun(stores))('sagas that wait, on $name', ({ open }) => {
   it('a signal does not begin a delayed saga, and a cancellation ends it', async () => {
     await using opened = await open()
     const { store } = opened
-    let began = 0
+    const began = new Set<string>()
     const remind = saga('remind', async (s) => {
-      began += 1
+      began.add(s.sagaId)
       return s.receive('note')
     })
     await using _runner = await startRunner(store, [remind])
@@ -214,10 +214,10 @@ describe.each(inThisRun(stores))('sagas that wait, on $name', ({ open }) => {
     await handle.signal('note')
     // This call waits long enough for the runner to poll.
     await remind.run(store, undefined, { timeoutMs: 50 }).catch(() => {})
-    expect(began).toBe(1)
+    expect(began.size).toBe(1)
     await handle.cancel()
     await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
-    expect(began).toBe(1)
+    expect(began.size).toBe(1)
   })
 
   it('sleeping and stuck sagas do not count towards a concurrency limit', async () => {

@@ -20,7 +20,7 @@ export type TraceEvent =
   | { readonly type: 'attempt'; readonly step: string; readonly phase: string }
   | { readonly type: 'end'; readonly state: string }
 
-const WITHOUT_EFFECT = ['sleep', 'receive', 'all', 'race', 'patch', 'compensate', 'confirm']
+const WITHOUT_EFFECT = ['sleep', 'receive', 'all', 'race', 'patch', 'compensate', 'confirm', 'not-run']
 
 /**
  * Returns the trace's violations of the model. `hasCompensation` returns true for calls that have a

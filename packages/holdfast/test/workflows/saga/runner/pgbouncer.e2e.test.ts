@@ -12,7 +12,7 @@ import { sql } from '../../../../src/store/sql/sql.ts'
 import type { Store } from '../../../../src/store/store.ts'
 import { sagaOperations } from '../admin/operations.ts'
 import { auditProgram } from '../audit.ts'
-import { createProgramTables, idOf, makeProgram, signalsOf, toChild, toSaga } from '../program.ts'
+import { createProgramTables, idOf, makeHurriedProgram, signalsOf, toChild, toSaga } from '../program.ts'
 import { effectsOf } from '../stores.ts'
 import { recordTrace } from '../trace.ts'
 
@@ -32,7 +32,9 @@ describeWith(await pgbouncerServer(), 'sagas behind PgBouncer in transaction mod
     const options = { sagas: { pollIntervalMs: 20, parkDelayMs: 0 } }
     await own.hf.worker(sagas, options).start()
     await own.hf.worker(sagas, options).start()
-    const programs = Array.from({ length: PROGRAMS }, (_, i) => makeProgram(SEED + i, { twoPhase: false }))
+    const programs = Array.from({ length: PROGRAMS }, (_, i) =>
+      makeHurriedProgram(SEED + i, { twoPhase: false }),
+    )
     for (const program of programs) {
       const handle = await definition.start(own.hf, program.seed, { id: idOf(program) })
       for (const signal of signalsOf(program)) await handle.signal(signal, 1, { id: signal })

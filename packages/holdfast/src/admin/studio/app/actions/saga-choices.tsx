@@ -53,13 +53,11 @@ export function RepeatChoice({ repeats, choice, onChange }: Props & { repeats: r
     })
   return (
     <>
-      <p class="notice warn">
-        These calls were not compensated. To continue, check each effect and accept it:
-      </p>
+      <p class="notice warn">To continue, check the effect of each of these calls, and accept it:</p>
       {repeats.map((step) => (
         <label key={step} class="choice">
-          <input type="checkbox" checked={accepted.includes(step)} onChange={() => toggle(step)} /> “{step}”
-          may take effect a second time
+          <input type="checkbox" checked={accepted.includes(step)} onChange={() => toggle(step)} /> I have
+          checked “{step}”
         </label>
       ))}
     </>

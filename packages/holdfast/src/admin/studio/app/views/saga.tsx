@@ -97,7 +97,15 @@ function Details({ saga }: { saga: SagaDetailsView }) {
             <Panel
               key={name + sentAtMs}
               title={`Signal ${name}`}
-              hint={received ? 'Received' : refusal ? 'Set aside' : 'Not yet received'}
+              hint={
+                received
+                  ? 'Received'
+                  : refusal
+                    ? 'Set aside'
+                    : saga.endedAtMs === null
+                      ? 'Not yet received'
+                      : 'Never received'
+              }
             >
               {refusal && <p class="notice warn">{refusal}</p>}
               {payload && <Payload content={payload} />}

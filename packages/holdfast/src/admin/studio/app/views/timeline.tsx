@@ -13,6 +13,7 @@ const STATUS: Record<TimelineEntry['status'], [string, Tone]> = {
   refused: ['refused, without effect', 'warn'],
   failed: ['failed, effect unknown', 'bad'],
   skipped: ['skipped by an operator', 'warn'],
+  'not-run': ['did not run', 'warn'],
   decided: ['', 'plain'],
 }
 

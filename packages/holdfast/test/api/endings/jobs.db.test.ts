@@ -1,0 +1,344 @@
+/** How the attempts of a job end. interruptions.fault.test.ts has the causes that abort them. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { type JobContext, sql } from 'holdfast'
+import { createAdmin } from 'holdfast/admin'
+import { describe, expect, it } from 'vitest'
+import { inThisRun, storeKinds } from '#support/stores'
+import { until } from '#support/wait'
+import { deferred } from '../../../src/core/time/deferred.ts'
+import { freshShop, record } from '../messages/shop.ts'
+import { loggedShop, refuse, retry } from './shop.ts'
+
+const ADA = { actor: 'ada' }
+const range = (length: number) => Array.from({ length }, (_, n) => n)
+
+describe.each(inThisRun(storeKinds))('on %s', (kind) => {
+  describe('a branch that outlives its failed attempt', () => {
+    it.for([
+      ['in memory', 300],
+      ['parked', 3_600_000],
+    ] as const)('records its work while the job is %s', async ([, delayMs]) => {
+      const { hf, effects } = await freshShop(kind)
+      const [mails, failed] = [[] as string[], deferred<void>()]
+      async function send(to: string) {
+        if (to === 'bad') throw new Error('550')
+        await failed.promise
+        mails.push(to)
+      }
+      async function work(users: string[], { transaction, attempt }: JobContext) {
+        if (attempt > 1) await failed.promise.then(() => until(async () => (await effects()).length === 2))
+        const marked = await effects()
+        const open = users.filter((user) => !marked.includes(user))
+        await Promise.all(
+          open.map((user) => send(user).then(() => transaction(user, (tx) => record(tx, user)))),
+        )
+      }
+      const notify = hf.job('notify', work, { retry: retry(2, delayMs) })
+      await hf.worker([notify]).start()
+      const job = await notify.start(hf, ['ada', 'bad', 'bob'])
+      const details = () => createAdmin(hf).saga(job.id)
+      await until(async () =>
+        delayMs > 1_000 ? (await job.state()) === 'retrying' : (await details())?.error,
+      )
+      failed.resolve()
+      await until(async () => (await effects()).length === 2, { deadlineMs: 20_000 })
+      if (delayMs > 1_000)
+        await createAdmin(hf).run({ action: 'sagas.retry', filter: { ids: [job.id] } }, ADA)
+      await expect(job.result()).rejects.toThrow('550')
+      expect(mails).toEqual(['ada', 'bob'])
+    })
+
+    it.for(['begins', 'is open'])('cannot commit a transaction that %s during onFailure', async (when) => {
+      const { hf, effects, warningsWith } = await loggedShop(kind)
+      const [mayBegin, hasBegun, mayCommit] = [deferred<void>(), deferred<void>(), deferred<void>()]
+      let late: Promise<unknown> | undefined
+      let failures = 0
+      async function work(_: unknown, { transaction, attempt }: JobContext) {
+        // On SQLite, an open transaction would keep the worker from recording the failure.
+        const staysOpen = when === 'is open' && kind === 'postgres'
+        if (attempt === 2 && staysOpen) await Promise.all([mayBegin.resolve(), hasBegun.promise])
+        late ??= mayBegin.promise.then(() =>
+          transaction('charge', async (tx) => {
+            await record(tx, 'charge')
+            hasBegun.resolve()
+            await mayCommit.promise
+          }),
+        )
+        if (attempt === 2) await sleep(1)
+        throw new Error('503')
+      }
+      const job = hf.job('render', work, {
+        retry: retry(2),
+        async onFailure() {
+          failures += 1
+          mayBegin.resolve()
+          mayCommit.resolve()
+          await late?.catch(() => {})
+        },
+      })
+      await hf.worker([job]).start()
+      const result = expect(job.run(undefined)).rejects.toThrow('503')
+      // `onFailure` waits for the open transactions of earlier attempts in its process.
+      await hasBegun.promise
+      await until(
+        async () => (await createAdmin(hf).sagas())?.items[0]?.state === 'compensating' || failures > 0,
+      )
+      mayCommit.resolve()
+      await result
+      await expect(late).rejects.toMatchObject({ code: 'STALE_EPOCH' })
+      expect([await effects(), failures, warningsWith('allSettled').length]).toEqual([[], 1, 1])
+    })
+  })
+
+  describe('a start or an event with hf inside an attempt', () => {
+    const CALLS = ['start', 'startMany', 'run', 'publish'] as const
+
+    it.for(CALLS)('fails the job at once if %s has no id, also if that is caught', async (call) => {
+      const { hf, orders } = await freshShop(kind)
+      let [bills, attempts] = [0, 0]
+      const bill = hf.job('bill', () => void bills++)
+      const calls = {
+        start: () => bill.start(hf, undefined),
+        startMany: () => bill.startMany(hf, [{ input: undefined, id: 'a' }, { input: undefined }]),
+        run: () => bill.run(undefined),
+        publish: () => orders.publish(hf, 'placed', { id: 'a', n: 1 }),
+      }
+      const month = hf.job('month', async () => {
+        attempts += 1
+        await calls[call]().catch(() => {})
+      })
+      const worker = hf.worker([month, bill, orders.consumer('bills', { placed: () => void bills++ })])
+      const job = await month.start(hf, undefined)
+      await worker.drain()
+      await expect(job.result()).rejects.toThrow("the job's transaction(name")
+      expect([bills, attempts]).toEqual([0, 1])
+    })
+
+    it('names the idempotency key in a step and for another store, and commits no transaction', async () => {
+      const [{ hf, effects }, other] = [await freshShop(kind), await freshShop(kind)]
+      const start = () =>
+        other.hf
+          .job('bill', () => {})
+          .start(other.hf, undefined)
+          .catch(() => {})
+      const work = [
+        hf.job('job', start),
+        hf.saga('step', (s) => s.step('bill', start)),
+        hf.saga('transaction', (s) => s.transaction('bill', (tx) => record(tx, 'billed').then(start))),
+      ]
+      await hf.worker(work).start()
+      for (const one of work) await expect(one.run(undefined)).rejects.toThrow("the attempt's idempotencyKey")
+      expect([await effects(), (await createAdmin(other.hf).sagas())?.items]).toEqual([[], []])
+    })
+
+    it('accepts an id, a unique key, a debounce and hf.transaction', async () => {
+      const { hf, orders } = await freshShop(kind)
+      const ran: string[] = []
+      const note = (what: string) => void ran.push(what)
+      const plain = hf.job('plain', note)
+      const unique = hf.job('unique', note, { uniqueKey: (what) => what })
+      const debounced = hf.job('debounced', note, { debounce: { periodMs: 1 } })
+      const month = hf.job('month', async (_, { idempotencyKey }) => {
+        await plain.start(hf, 'id', { id: `${idempotencyKey} 1` })
+        await unique.start(hf, 'unique')
+        await debounced.start(hf, 'debounced')
+        await hf.transaction((tx) => plain.start(tx, 'transaction'))
+        await orders.publish(hf, 'placed', { id: 'a', n: 1 }, { id: `${idempotencyKey} 1` })
+      })
+      await month.start(hf, undefined)
+      await hf
+        .worker([month, plain, unique, debounced, orders.consumer('bills', { placed: () => note('event') })])
+        .drain()
+      expect(ran.toSorted()).toEqual(['debounced', 'event', 'id', 'transaction', 'unique'])
+    })
+  })
+
+  it('needs consent to retry a job whose onFailure has committed, also in bulk and through a parent', async () => {
+    const { hf, effects } = await freshShop(kind)
+    let isDown = true
+    async function work(_: unknown, { transaction }: JobContext) {
+      await transaction('charge', (tx) => record(tx, 'charge'))
+      if (isDown) await refuse('503')
+    }
+    const render = hf.job('render', work, {
+      onFailure: (_, { transaction }) => transaction('refund', (tx) => record(tx, 'refund')),
+    })
+    const order = hf.saga('order', (s) => s.child('render', render, undefined))
+    const worker = hf.worker([render, order])
+    const handles = [
+      await render.start(hf, undefined, { id: 'job' }),
+      await order.start(hf, undefined, { id: 'saga' }),
+    ]
+    await worker.drain()
+    isDown = false
+    const admin = createAdmin(hf)
+    const states = () => worker.drain().then(() => Promise.all(handles.map((handle) => handle.state())))
+
+    for (const filter of [{ all: true as const }, { ids: ['job', 'saga'] }]) {
+      const report = JSON.stringify(await admin.run({ action: 'sagas.retry', filter }, ADA))
+      expect(report).toContain(
+        `\\"refund\\" in onFailure, and neither that nor the job's committed transactions will run again`,
+      )
+      expect(await states()).toEqual(['failed', 'failed'])
+    }
+    await admin.run(
+      { action: 'sagas.retry', filter: { ids: ['job', 'saga'] }, acceptRepeats: ['refund', 'render/refund'] },
+      ADA,
+    )
+    expect(await states()).toEqual(['completed', 'completed'])
+    expect((await effects()).toSorted()).toEqual(['charge', 'charge', 'refund', 'refund'])
+  })
+
+  it('lets no runs overlap if a schedule is removed and set again', async () => {
+    const { hf } = await freshShop(kind)
+    const [runs, mayEnd] = [[] as string[], deferred<void>()]
+    const sync = hf.job('sync', async (customer: string) => {
+      runs.push(customer)
+      if (customer === 'acme') await mayEnd.promise
+    })
+    const set = (id: string) => sync.schedule(hf, id, { id, cron: '* * * * * *' })
+    await hf.worker([sync]).start()
+    await set('acme')
+    await until(() => runs.length === 1)
+    await sync.unschedule(hf, 'acme')
+    await set('acme')
+    // The ids of its runs begin like those of the other schedule.
+    await set('acme@2')
+    await until(() => runs.filter((customer) => customer === 'acme@2').length === 2).finally(() =>
+      mayEnd.resolve(),
+    )
+    expect(runs.filter((customer) => customer === 'acme')).toHaveLength(1)
+    await until(() => runs.filter((customer) => customer === 'acme').length === 2)
+  })
+
+  it('refuses a generator as a job', async () => {
+    const { hf } = await freshShop(kind)
+    async function* rows() {
+      yield 1
+    }
+    expect(() => hf.job('import', rows)).toThrow('must not be a generator function')
+    const wrapped = hf.job('import', () => rows())
+    await hf.worker([wrapped]).start()
+    await expect(wrapped.run(undefined)).rejects.toThrow('returned a generator')
+  })
+
+  describe('alwaysReplay', () => {
+    type Shop = Awaited<ReturnType<typeof freshShop>>
+    const unsaved = async ({ effects }: Shop, count = 3) => {
+      const saved = await effects()
+      return range(count).filter((item) => !saved.includes(String(item)))
+    }
+    const PROGRAMS: [string, number | string, (shop: Shop, context: JobContext) => Promise<unknown>][] = [
+      [
+        'names its transactions by id',
+        3,
+        async (shop, { transaction }) => {
+          for (const id of await unsaved(shop)) await transaction(`item ${id}`, (tx) => record(tx, `${id}`))
+        },
+      ],
+      [
+        'has more items than interruptions',
+        110,
+        async (shop, { transaction }) => {
+          for (const id of await unsaved(shop, 110))
+            await transaction(`item ${id}`, (tx) => record(tx, `${id}`))
+        },
+      ],
+      [
+        'runs its transactions concurrently',
+        3,
+        (_, { transaction }) =>
+          Promise.all(range(3).map((id) => transaction(`item ${id}`, (tx) => record(tx, `${id}`)))),
+      ],
+      [
+        'uses once',
+        3,
+        async ({ hf }, { idempotencyKey }) => {
+          for (const id of range(3))
+            await hf.once({ idempotencyKey, scope: `${id}` }, (tx) => record(tx, `${id}`))
+        },
+      ],
+      [
+        'numbers its names over a shrinking list',
+        2,
+        async (shop, { transaction }) => {
+          for (const [i, id] of (await unsaved(shop)).entries())
+            await transaction(`item ${i}`, (tx) => record(tx, `${id}`))
+        },
+      ],
+      [
+        'passes a value through a variable',
+        0,
+        async (_, { transaction }) => {
+          let ids: number[] = []
+          await transaction('read', () => {
+            ids = range(3)
+          })
+          for (const id of ids) await transaction(`item ${id}`, (tx) => record(tx, `${id}`))
+        },
+      ],
+      [
+        'writes outside its transactions',
+        6,
+        async ({ hf }) => {
+          for (const id of range(3)) await hf.transaction((tx) => record(tx, `${id}`))
+        },
+      ],
+      [
+        'puts a random value into its names',
+        'new names in each attempt',
+        (_, { transaction }) => transaction(`item ${Math.random()}`, () => {}),
+      ],
+    ]
+
+    it.for(PROGRAMS)('gives a job that %s this result: %s', async ([, expected, program]) => {
+      const shop = await freshShop(kind)
+      const attempts = new Set<number>()
+      const work = (_: unknown, context: JobContext) =>
+        attempts.add(context.attempt) && program(shop, context)
+      const job = shop.hf.job('import', work, { retry: { maxAttempts: 1 } })
+      await shop.hf.worker([job], { sagas: { alwaysReplay: true } }).start()
+      if (typeof expected === 'string') await expect(job.run(undefined)).rejects.toThrow(expected)
+      else expect(await job.run(undefined).then(shop.effects)).toHaveLength(expected)
+      expect([...attempts]).toEqual([1])
+    })
+
+    it('interrupts onFailure too', async () => {
+      const { hf, effects } = await freshShop(kind)
+      const job = hf.job('import', () => refuse(), {
+        onFailure: () => hf.transaction((tx) => record(tx, 'refund')),
+      })
+      await hf.worker([job], { sagas: { alwaysReplay: true } }).start()
+      await expect(job.run(undefined)).rejects.toThrow('no')
+      expect(await effects()).toEqual(['refund', 'refund'])
+    })
+  })
+})
+
+describe('a connection that breaks inside a transaction', () => {
+  async function payout(maxAttempts: number, onError: 'throws' | 'tries again' | 'goes on') {
+    const { hf, effects } = await freshShop('postgres')
+    let [payments, breaks] = [0, 1]
+    async function work(_: unknown, { transaction }: JobContext) {
+      payments += 1
+      const note = () =>
+        transaction('paid', async (tx) => {
+          if (breaks-- > 0) await tx.query(sql`select pg_terminate_backend(pg_backend_pid())`)
+          await record(tx, 'paid')
+        })
+      await (onError === 'throws'
+        ? note()
+        : note().catch(() => (onError === 'tries again' ? note() : undefined)))
+    }
+    const job = hf.job('payout', work, { retry: retry(maxAttempts) })
+    const handle = await job.start(hf, undefined)
+    await hf.worker([job]).drain()
+    return [await handle.state(), payments, (await effects()).length]
+  }
+
+  it('costs an attempt', async () => expect(await payout(1, 'throws')).toEqual(['failed', 1, 0]))
+  it('fails the attempt although the job goes on', async () =>
+    expect(await payout(2, 'goes on')).toEqual(['completed', 2, 1]))
+  it('costs none if the job has repeated the transaction', async () =>
+    expect(await payout(1, 'tries again')).toEqual(['completed', 1, 1]))
+})

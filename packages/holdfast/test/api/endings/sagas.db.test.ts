@@ -1,0 +1,280 @@
+/** How the code of a saga ends: after an abort, with open calls, and with signals on their way. */
+import type { SagaContext } from 'holdfast'
+import { createAdmin } from 'holdfast/admin'
+import { advance } from 'holdfast/testing'
+import { describe, expect, it } from 'vitest'
+import { inThisRun, storeKinds } from '#support/stores'
+import { until } from '#support/wait'
+import { deferred } from '../../../src/core/time/deferred.ts'
+import { record } from '../messages/shop.ts'
+import { loggedShop, refuse, retry } from './shop.ts'
+
+const HOUR = 3_600_000
+const nothing = (): void => {}
+const WORLDS = inThisRun(storeKinds).flatMap((kind) =>
+  [false, true].map((alwaysReplay) => ({ kind, alwaysReplay })),
+)
+
+describe.each(WORLDS)('on $kind, with alwaysReplay $alwaysReplay', ({ kind, alwaysReplay }) => {
+  /** Starts the saga, and drains its worker. */
+  async function begin(code: (s: SagaContext) => Promise<unknown>, options: { timeoutMs?: number } = {}) {
+    const shop = await loggedShop(kind)
+    const saga = shop.hf.saga('order', code, options)
+    const worker = shop.hf.worker([saga], { sagas: { alwaysReplay } })
+    const handle = await saga.start(shop.hf, undefined)
+    await worker.drain()
+    return { ...shop, worker, handle, details: () => createAdmin(shop.hf).saga(handle.id) }
+  }
+  const write = (s: SagaContext, name: string) =>
+    s.transaction(name, (tx) => record(tx, name), { compensate: (tx) => record(tx, `undo ${name}`) })
+  /** A step that succeeds at its second attempt, an hour later. */
+  const slow = (s: SagaContext, name: string, then: () => unknown = nothing): Promise<unknown> =>
+    s.step(name, ({ attempt }) => (attempt === 1 ? Promise.reject(new Error('busy')) : then()), {
+      retry: retry(2, HOUR),
+    })
+
+  describe('a call after an abort', () => {
+    it.for(['cancellation', 'time-out'])(
+      'is named in the log, the timeline and the error after a %s',
+      async (cause) => {
+        async function code(s: SagaContext) {
+          await write(s, 'grant')
+          try {
+            await s.receive('closed')
+          } finally {
+            await write(s, 'revoke')
+          }
+        }
+        const { handle, worker, effects, warningsWith, details } = await begin(code, { timeoutMs: HOUR })
+        if (cause === 'cancellation') await handle.cancel()
+        await advance(worker, cause === 'time-out' ? 2 * HOUR : 0)
+        await expect(handle.result()).rejects.toThrow(
+          /"revoke" came after the abort and did not run.*compensate/,
+        )
+        expect(await effects()).toEqual(['grant', 'undo grant'])
+        expect(warningsWith('revoke')).toEqual([expect.stringContaining('compensate')])
+        expect((await details())?.timeline).toContainEqual(
+          expect.objectContaining({
+            step: 'revoke',
+            status: 'not-run',
+            error: expect.stringContaining('compensate'),
+          }),
+        )
+      },
+    )
+
+    it('is named although the saga has recorded no call', async () => {
+      const { handle, worker } = await begin((s) => s.receive('closed').finally(() => write(s, 'revoke')))
+      await handle.cancel()
+      await worker.drain()
+      await expect(handle.result()).rejects.toThrow('"revoke" came after the abort')
+    })
+
+    it('ends the loser of a race, and the saga goes on', async () => {
+      let rounds = 0
+      const { handle, worker, warningsWith } = await begin(async (s) => {
+        await s.race('wait', {
+          paid: (b) => b.receive('paid'),
+          async reminders(b) {
+            for (rounds = 1; rounds < 50; rounds++) await b.sleep('day', 24 * HOUR).catch(nothing)
+          },
+        })
+        await write(s, 'ship')
+      })
+      await handle.signal('paid')
+      await worker.drain()
+      expect([await handle.state(), rounds]).toEqual(['completed', 2])
+      expect(warningsWith('wait/reminders/day')).toHaveLength(1)
+    })
+  })
+
+  describe('a saga that returns with open calls', () => {
+    it('waits for their retries, and for the steps that follow them', async () => {
+      const { handle, worker, effects } = await begin(async (s) => {
+        const mail = slow(s, 'mail').then(() => write(s, 'mailed'))
+        await Promise.all([s.step('sms', () => refuse()), mail]).catch(nothing)
+        return 'done'
+      })
+      expect(await handle.state()).toBe('retrying')
+      await advance(worker, HOUR)
+      expect([await handle.result(), await effects()]).toEqual(['done', ['mailed']])
+    })
+
+    it('waits after its pivot too', async () => {
+      let mails = 0
+      const { handle, worker } = await begin(async (s) => {
+        void slow((await s.pivot('charge', nothing)) as never, 'mail', () => void mails++)
+      })
+      await advance(worker, HOUR)
+      expect([await handle.state(), mails]).toEqual(['completed', 1])
+    })
+
+    it.for([
+      ['before', (s: SagaContext): void => void s.step('mail', () => refuse('550')), true],
+      ['after', (s: SagaContext): void => void slow(s, 'mail', () => refuse('550')), false],
+    ] as const)('fails if a step without a handler fails %s its return', async ([, code, waits]) => {
+      const { handle, worker, effects } = await begin(async (s) => {
+        await write(s, 'reserve')
+        code(s)
+        if (waits) await s.sleep('pause', HOUR)
+      })
+      await advance(worker, HOUR)
+      await expect(handle.result()).rejects.toThrow('550')
+      expect(await effects()).toEqual(['reserve', 'undo reserve'])
+    })
+
+    it.for([
+      ['catch', (_: SagaContext, step: Promise<unknown>): void => void step.catch(nothing)],
+      [
+        'a caught Promise.all',
+        (s: SagaContext, step: Promise<unknown>) =>
+          Promise.all([step, s.step('sms', () => refuse())]).catch(nothing),
+      ],
+      ['Promise.race', (s: SagaContext, step: Promise<unknown>) => Promise.race([step, s.sleep('soon', 1)])],
+    ] as const)('logs the failure of a step that %s handles', async ([, handleStep]) => {
+      const { handle, worker, warningsWith } = await begin(async (s) => {
+        await handleStep(
+          s,
+          slow(s, 'mail', () => refuse('550')),
+        )
+      })
+      await advance(worker, HOUR)
+      expect(await handle.state()).toBe('completed')
+      expect(warningsWith('failed after its saga had returned')).toEqual([
+        expect.stringContaining('"step":"mail"'),
+      ])
+    })
+
+    it('aborts its sleeps and receives, which then neither end nor take a signal', async () => {
+      const { handle, worker, effects, warningsWith } = await begin(async (s) => {
+        s.sleep('minute', 60_000).then(() => write(s, 'slept'), nothing)
+        s.receive('paid').then(() => write(s, 'received'), nothing)
+        void slow(s, 'mail')
+      })
+      await handle.signal('paid')
+      await advance(worker, 120_000)
+      await advance(worker, HOUR)
+      expect([await handle.state(), await effects()]).toEqual(['completed', []])
+      expect(warningsWith('without receiving a signal')).toHaveLength(1)
+    })
+
+    it.for(['cancelled', 'failed'])(
+      'ends its wait as %s after a cancellation or a time-out',
+      async (state) => {
+        async function code(s: SagaContext) {
+          await write(s, 'reserve')
+          void slow(s, 'mail')
+        }
+        const { handle, worker, effects } = await begin(code, { timeoutMs: 600_000 })
+        if (state === 'cancelled') await handle.cancel()
+        await advance(worker, state === 'failed' ? 700_000 : 0)
+        expect([await handle.state(), await effects()]).toEqual([state, ['reserve', 'undo reserve']])
+      },
+    )
+  })
+
+  describe('a signal', () => {
+    it('is refused while the saga compensates, also if it is stuck there or an operator sends it', async () => {
+      const { hf, handle, worker } = await begin(async (s) => {
+        await s.step('reserve', nothing, {
+          compensate: () => Promise.reject(new Error('busy')),
+          compensateRetry: retry(2, HOUR),
+        })
+        await s.receive('paid', { timeoutMs: 1 })
+      })
+      expect([await handle.state(), await handle.signal('paid')]).toEqual(['compensating', false])
+      await advance(worker, HOUR)
+      expect([await handle.state(), await handle.signal('paid')]).toEqual(['stuck', false])
+      const report = await createAdmin(hf).run(
+        { action: 'sagas.signal', name: 'paid', filter: { ids: [handle.id] } },
+        { actor: 'ada' },
+      )
+      expect([report.ids, report.skipped.length]).toEqual([[], 1])
+    })
+
+    it('is refused after a cancellation or a deadline that no worker has seen yet', async () => {
+      const { hf } = await loggedShop(kind)
+      const order = hf.saga('order', (s) => s.receive('paid'))
+      const cancelled = await order.start(hf, undefined)
+      await hf.worker([order]).drain()
+      await cancelled.cancel()
+      expect(await cancelled.signal('paid')).toBe(false)
+      const overdue = await order.start(hf, undefined, { timeoutMs: 1 })
+      await until(async () => !(await overdue.signal('paid')), { deadlineMs: 10_000 })
+    })
+
+    it('is logged if the saga ends without it', async () => {
+      const { handle, worker, warningsWith } = await begin((s) => s.receive('paid'))
+      await handle.signal('payed')
+      await handle.signal('paid')
+      await worker.drain()
+      expect(warningsWith('without receiving a signal')).toEqual([
+        expect.stringContaining('"signal":"payed"'),
+      ])
+    })
+
+    const approval = async (s: SagaContext) => ({ by: await s.receive('approved') })
+
+    it.for([
+      ['before', (s: SagaContext) => s.receive('approved')],
+      ['after', (s: SagaContext) => s.receive('approved')],
+      ['before', approval],
+    ] as const)(
+      'that comes %s a second receive is not lost to the loser of Promise.race',
+      async ([when, receive]) => {
+        const { handle, worker } = await begin(async (s) => {
+          if (await Promise.race([receive(s), s.sleep('a day', 1)])) return
+          await s.sleep('weekend', HOUR)
+          await s.receive('approved', { timeoutMs: HOUR })
+        })
+        if (when === 'before') await handle.signal('approved', 'ada')
+        await advance(worker, HOUR)
+        await advance(worker, HOUR)
+        await expect(handle.result()).rejects.toMatchObject({
+          code: 'SAGA_STUCK',
+          message: expect.stringContaining('s.race'),
+        })
+      },
+    )
+
+    it.for([
+      ['together', (s: SagaContext) => Promise.all([s.receive('vote'), s.receive('vote')])],
+      [
+        'each beside a step',
+        async (s: SagaContext) => {
+          const [first] = await Promise.all([s.receive('vote'), write(s, 'ask')])
+          const [second] = await Promise.all([s.receive('vote'), write(s, 'ask')])
+          return [first, second]
+        },
+      ],
+      [
+        'with one promise in several races',
+        async (s: SagaContext) => {
+          const first = s.receive('vote')
+          while (!(await Promise.race([first, s.sleep('hour', HOUR)]))) await write(s, 'remind')
+          await write(s, 'thank')
+          return [await first, await s.receive('vote')]
+        },
+      ],
+    ] as const)('reaches two receives that wait %s', async ([, code]) => {
+      const { handle, worker } = await begin(code)
+      await advance(worker, HOUR)
+      for (const vote of ['yes', 'no']) await handle.signal('vote', vote).then(() => worker.drain())
+      expect(await handle.result()).toEqual(['yes', 'no'])
+    })
+  })
+})
+
+it('logs a signal whose transaction commits after the saga has ended', async () => {
+  const { hf, warningsWith } = await loggedShop('postgres')
+  const mayEnd = deferred<void>()
+  const order = hf.saga('order', (s) => s.step('pack', () => mayEnd.promise))
+  await hf.worker([order]).start()
+  const handle = await order.start(hf, undefined)
+  await hf.transaction(async (tx) => {
+    expect(await handle.signal(tx, 'paid')).toBe(true)
+    mayEnd.resolve()
+    await handle.result()
+  })
+  await until(() => warningsWith('without receiving a signal').length === 1, { deadlineMs: 20_000 })
+})
