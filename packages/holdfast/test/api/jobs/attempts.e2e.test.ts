@@ -11,13 +11,11 @@ const [MINUTE, HOUR] = [60_000, 3_600_000]
 const ANN = { actor: 'ann' }
 const fail = (fields = {}) => Promise.reject(Object.assign(new Error('the mailbox is full'), fields))
 
-/** Work that ignores its signal, and ends only when the test says so. */
+/** Work that never reads its signal, and ends only when the test says so. */
 function stubborn() {
-  const attempts: { finish(result: string): void; fail(): void; signal: AbortSignal }[] = []
-  const work = ({ signal }: { signal: AbortSignal }) =>
-    new Promise<string>((finish, reject) =>
-      attempts.push({ finish, fail: () => reject(new Error('no')), signal }),
-    )
+  const attempts: { finish(result: string): void; fail(): void }[] = []
+  const work = () =>
+    new Promise<string>((finish, reject) => attempts.push({ finish, fail: () => reject(new Error('no')) }))
   return { attempts, work }
 }
 
@@ -28,10 +26,7 @@ describe.each(storeKinds)('attempts on %s', (kind) => {
   ])('of a %s have a default limit of %i ms', async (form, limitMs) => {
     const { hf } = await freshShop(kind)
     const { attempts, work } = stubborn()
-    const job =
-      form === 'job'
-        ? hf.job('import', (_, context) => work(context))
-        : hf.saga('import', (s) => s.step('run', work))
+    const job = form === 'job' ? hf.job('import', work) : hf.saga('import', (s) => s.step('run', work))
     await hf.worker([job]).start()
     using timers = vi.spyOn(globalThis, 'setTimeout')
     const handle = await job.start(hf, undefined)
@@ -44,7 +39,7 @@ describe.each(storeKinds)('attempts on %s', (kind) => {
   it.each(['succeeds', 'fails'])('wait for an attempt that has outlived a stop, until it %s', async (end) => {
     const { hf } = await freshShop(kind)
     const { attempts, work } = stubborn()
-    const job = hf.job('import', (_, context) => work(context))
+    const job = hf.job('import', work)
     const worker = hf.worker([job], { sagas: { abandonTimeoutMs: 0 } })
     await worker.start()
     const handle = await job.start(hf, undefined, { id: 'a' })
@@ -74,7 +69,7 @@ describe.each(storeKinds)('attempts on %s', (kind) => {
   ])('count a success that arrives after its time limit, %s', async (_, initialDelayMs, count) => {
     const { hf } = await freshShop(kind)
     const { attempts, work } = stubborn()
-    const job = hf.job('import', (_, context) => work(context), {
+    const job = hf.job('import', work, {
       timeoutMs: 50,
       retry: { maxAttempts: 2, initialDelayMs },
     })
