@@ -1,3 +1,4 @@
+import { replanned } from '../../store/sql/planner.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import type { LeaseRef } from './lease.ts'
@@ -26,8 +27,8 @@ export async function releaseLeases(
     (tx) =>
       tx.execute(
         // Store 0 instead of the current time, so that setting the clock back cannot revive the lease.
-        sql`update ${store.table('lease')} set until_ms = 0
-          where (scope, name, owner, epoch) in (select * from ${store.dialect.rowsAs('given', LEASE, rows)})`,
+        replanned(sql`update ${store.table('lease')} set until_ms = 0
+          where (scope, name, owner, epoch) in (select * from ${store.dialect.rowsAs('given', LEASE, rows)})`),
       ),
     { isolation: 'read-committed', urgent: true, ...bounds },
   )

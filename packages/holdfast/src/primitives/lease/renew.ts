@@ -1,3 +1,4 @@
+import { replanned } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store, Transaction } from '../../store/store.ts'
 import { fromHeartbeat, isLeased, leaseEnd } from './heartbeat.ts'
@@ -47,7 +48,8 @@ const HEARTBEAT = [
  *
  * On PostgreSQL this is one statement, so a paused process holds no locks. The statement skips a row that
  * another transaction is changing, so that one lease cannot delay all others. FOR NO KEY UPDATE does not
- * conflict with the KEY SHARE locks of the owner's open transactions.
+ * conflict with the KEY SHARE locks of the owner's open transactions. The statement is planned anew, because the
+ * tables are tiny until an open snapshot keeps their dead rows.
  */
 export function pollLeases(
   store: Store,
@@ -65,7 +67,7 @@ export function pollLeases(
   if (renewals.length === 0) {
     const all = sql`with ${seen} ${read(sql`0`)}`
     return writableCte
-      ? store.autocommit(all, options)
+      ? store.autocommit(replanned(all), options)
       : store.transaction((tx) => tx.query(all), { ...options, readOnly: true })
   }
 
@@ -96,7 +98,7 @@ export function pollLeases(
     )
     const places = sql`select place from ${given}, lateral (select ctid as place ${fromHeartbeat(store, sql`given_id`)} for update skip locked) as found`
     return store.autocommit(
-      sql`with ${seen}, inserted as (${insert}), extended as (${beat(sql`ctid = any(array(${places}))`)}),
+      replanned(sql`with ${seen}, inserted as (${insert}), extended as (${beat(sql`ctid = any(array(${places}))`)}),
         beaten as (select * from inserted union all select * from extended),
         renewed as (${renew} from (
           select scope as due_scope, name as due_name, due_ttl_ms, due_heartbeat from ${table} as l, ${due}
@@ -104,7 +106,7 @@ export function pollLeases(
         ) as locked where scope = due_scope and name = due_name returning scope, name, owner, epoch, ttl_ms, until_ms - ${nowMs} as left_ms, 1 as is_renewed)
         select scope, name, owner, epoch, ttl_ms, left_ms, is_renewed from renewed
         union all ${read(sql`case when ${isBeaten} then 1 else 0 end`, end)} and (scope, name) not in (select scope, name from renewed)
-        union all select ${BEATEN}::text, id, '', 0, 0, 0, 0 from beaten`,
+        union all select ${BEATEN}::text, id, '', 0, 0, 0, 0 from beaten`),
       options,
     )
   }

@@ -180,7 +180,7 @@ async function upsert<Change extends RecordChange>(
   const { store } = tx
   const rows = await tx.query<{ collection: string; record_key: string }>(
     sql`insert into ${store.table('replica_record')} (${sql.names(COLUMNS)}, changed_at_ms, retention_ms)
-      select given.*, ${store.dialect.nowMs}, case when dead = 1 then coalesce(${storedMaxAgeMs(store)}, 0) else 0 end
+      select ${sql.names(COLUMNS)}, ${store.dialect.nowMs}, case when dead = 1 then coalesce(${storedMaxAgeMs(store)}, 0) else 0 end
       from ${store.dialect.rowsAs('given', COLUMNS, changes.map(encodeRow))} order by collection, record_key
       on conflict (collection, record_key) do ${onConflict}
       returning collection, record_key`,

@@ -45,7 +45,7 @@ export const postgresDialect: Dialect = {
         ),
       ),
     )
-    return sql`insert into ${table} (${names}) select * from unnest(${arrays})${conflict}`
+    return sql`insert into ${table} (${names}) select ${names} from unnest(${arrays}) as given (${names})${conflict}`
   },
 
   rowsAs(alias, columns, rows) {

@@ -14,6 +14,7 @@
  * thus still exceeds any lost tokens. Other tokens do not follow the half-speed rule, because correcting a
  * clock that was years behind would move them years ahead.
  */
+import { replanned } from '../../../store/sql/planner.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import type { LockRequest } from '../engine.ts'
@@ -89,9 +90,9 @@ export function renewAllStatement(store: Store, requests: readonly LockRequest[]
     RENEWAL,
     requests.map(({ name, holder, ttlMs }) => [name, holder, ttlMs]),
   )
-  return sql`update ${store.table('lock')} as l set ${advance(store, { holder: sql`due_holder`, ttlMs: sql`due_ttl_ms` }, sql`false`)}
+  return replanned(sql`update ${store.table('lock')} as l set ${advance(store, { holder: sql`due_holder`, ttlMs: sql`due_ttl_ms` }, sql`false`)}
     from (select due.* from ${due}, lateral (select from ${store.table('lock')} where name = due_name for no key update skip locked) as free) as locked
-    where name = due_name returning name, due_holder as holder, ${ROW}`
+    where name = due_name returning name, due_holder as holder, ${ROW}`)
 }
 
 /** Removes the entries of these holders. Returns a `LockRow`, or no row if they have no entries. */
