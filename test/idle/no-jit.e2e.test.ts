@@ -42,7 +42,7 @@ it.each([
   const mail = hf.saga(
     'mail',
     (s, to: string) => s.transaction('send', async (tx) => void (await mails.publish(tx, 'sent', to))),
-    isLimited ? { key: (to) => to, concurrencyPerKey: 1, rate: { limit: 1_000, perMs: 500 } } : {},
+    isLimited ? { key: (to) => to, concurrencyPerKey: 1, ratePerKey: { limit: 1_000, perMs: 500 } } : {},
   )
   try {
     for (let i = 0; i < waiting; i += 60)

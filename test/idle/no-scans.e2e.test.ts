@@ -84,7 +84,7 @@ it('no periodic statement reads rows in proportion to its table', async () => {
       hf.saga('mail', async () => {}, {
         concurrency: 20,
         concurrencyPerKey: 2,
-        rate: { limit: 1, perMs: 86_400_000 },
+        ratePerKey: { limit: 1, perMs: 86_400_000 },
       }),
       hf.cron('yearly', '0 0 1 1 *', () => {}),
       barrier,

@@ -51,7 +51,7 @@ export async function pagesBesideJobs(url: string, count: number, { isDue, hasKe
       key: (key) => key,
       concurrencyPerKey: 1,
       totalTimeoutMs: WEEK_MS,
-      rate: { limit: JOBS, perMs: WEEK_MS },
+      ratePerKey: { limit: JOBS, perMs: WEEK_MS },
     },
   )
   await job.start(hf, 'waiting', { delayMs: isDue ? 0 : WEEK_MS })

@@ -301,7 +301,7 @@ export function openService(deployment: Deployment, log: HoldfastOptions['log'])
       concurrency: application.jobConcurrency,
       key: (order) => order.customer,
       concurrencyPerKey: 1,
-      rate: { limit: 3, perMs: 500 },
+      ratePerKey: { limit: 3, perMs: 500 },
     }),
   }
   const schedule = (name: string, cron: string) =>

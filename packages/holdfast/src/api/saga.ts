@@ -68,22 +68,25 @@ export interface SagaOptions<Input, Given = Input, Signals extends SignalSchemas
    */
   readonly concurrency?: number
   /**
-   * The maximum number that run concurrently in one worker. Default: 10, or the largest of `concurrency`,
-   * `concurrencyPerKey` and the worker's `sagas.concurrency`.
+   * The maximum number that run concurrently in one worker. Default: 10 jobs or 100 sagas, unless `concurrency`,
+   * `concurrencyPerKey` or the worker's `sagas.concurrency` is larger.
    */
   readonly concurrencyPerWorker?: number
   /**
-   * Groups sagas for `concurrencyPerKey`, `rate`, lists and erasure, for example by customer. Returns up to 400
+   * Groups sagas for `concurrencyPerKey`, `ratePerKey`, lists and erasure, for example by customer. Returns up to 400
    * characters. Default: a single group.
    */
   readonly key?: (input: Input) => string
   /** The maximum number of sagas with the same `key` that run concurrently. Default: no limit. */
   readonly concurrencyPerKey?: number
   /**
-   * At most `limit` sagas per key begin in each window of `perMs`. The windows are fixed, so twice as many can begin
-   * around the end of one. Default: no limit.
+   * At most `limit` attempts of this job begin in each window of `perMs`, across all processes and keys. Retries count too, and
+   * `onFailure` does not. For a saga, only its start counts. The windows are fixed, so twice as many can begin around the end of
+   * one. Default: no limit.
    */
   readonly rate?: { readonly limit: number; readonly perMs: number }
+  /** Like `rate`, for each `key` separately. Default: no limit. */
+  readonly ratePerKey?: { readonly limit: number; readonly perMs: number }
   /**
    * Returns 1 to 400 characters. While a saga with this key is unfinished, a start with the same key does nothing,
    * and returns that saga's handle. Unlike an `id`, the key is free again as soon as the saga has ended. The running
@@ -112,6 +115,8 @@ const perMs = valueThat<number>(
   (ms) => Number.isFinite(ms) && (ms as number) >= 1,
 )
 
+const rate = v.optional(v.object({ limit: limitSize, perMs }, 'must be { limit, perMs }'))
+
 const sagaRetentionMs = v.optional(
   v.pipe(
     valueThat<number | false>(
@@ -134,7 +139,8 @@ export const SagaSchema = v.object({
   uniqueKey: v.optional(functionOf<(input: never) => string>()),
   key: v.optional(functionOf<(input: never) => string>()),
   concurrencyPerKey: v.optional(limitSize),
-  rate: v.optional(v.object({ limit: limitSize, perMs }, 'must be { limit, perMs }')),
+  rate,
+  ratePerKey: rate,
   debounce: v.optional(
     v.object(
       {
@@ -290,7 +296,8 @@ export function createDefinition<Tx, Input, Output, Options, Signals extends Sig
     timeoutMs >= periodMs || 'debounce.timeoutMs must be at least debounce.periodMs',
     !(options.debounce && options.uniqueKey) || 'debounce and uniqueKey exclude each other',
   )
-  const isLimited = (options.concurrency ?? options.concurrencyPerKey ?? options.rate) !== undefined
+  const isLimited =
+    (options.concurrency ?? options.concurrencyPerKey ?? options.rate ?? options.ratePerKey) !== undefined
   const saga: AnySaga = { ...given, isLimited }
   const { store } = owner
   const subject = `start of ${kind} "${name}"`

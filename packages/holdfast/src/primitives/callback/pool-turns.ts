@@ -3,13 +3,16 @@
  * is a consumer, a kind of saga, or the routes of a participant.
  *
  * A holder whose callbacks hang must not stop its neighbours. So one turn stays free for each other holder
- * that has none, up to half of all turns. A free turn goes to the waiting holder that has the fewest.
+ * that has none, up to two turns together, or half of a small pool. A free turn goes to the waiting holder that has the fewest.
  */
 
 import { type Alarm, after } from '../../core/time/timer.ts'
 import { engineOf } from '../../store/orm/engine-of.ts'
 import type { Store } from '../../store/store.ts'
 import type { Activity } from '../worker/background.ts'
+
+/** Most kinds of a worker are idle most of the time, and many never open a transaction. */
+const RESERVED_MAX = 2
 
 /** A holder reports it if it has received no turn for this long. */
 const REPORT_MS = 5_000
@@ -98,7 +101,7 @@ export class PoolTurns {
       free -= other.#held
       if (other.#held === 0) idle += 1
     }
-    return free > (this.#held === 0 ? 0 : Math.min(idle, Math.floor(this.#total / 2)))
+    return free > (this.#held === 0 ? 0 : Math.min(idle, RESERVED_MAX, Math.floor(this.#total / 2)))
   }
 
   #admit(): void {

@@ -46,7 +46,8 @@ export interface ResolvedSagaOptions {
   readonly key?: ((input: never) => string) | undefined
   readonly uniqueKey?: ((input: never) => string) | undefined
   readonly concurrencyPerKey?: number | undefined
-  readonly rate?: { readonly limit: number; readonly perMs: number } | undefined
+  readonly rate?: Rate | undefined
+  readonly ratePerKey?: Rate | undefined
   readonly debounce?:
     | {
         readonly key?: ((input: never) => string) | undefined
@@ -54,6 +55,11 @@ export interface ResolvedSagaOptions {
         readonly timeoutMs?: number | undefined
       }
     | undefined
+}
+
+interface Rate {
+  readonly limit: number
+  readonly perMs: number
 }
 
 /** The schemas of a saga's signals, by name. */

@@ -92,7 +92,10 @@ describe.each(storeKinds)('the transactions of a job on %s', (kind) => {
     const handle = await job.start(hf, undefined)
     for (let retry = 0; retry < 2; retry++) {
       await advance(worker, 29 * DAY)
-      await createAdmin(hf).run({ action: 'sagas.retry', filter: { ids: [handle.id] }, acceptRepeats: ['write'] }, ANN)
+      await createAdmin(hf).run(
+        { action: 'sagas.retry', filter: { ids: [handle.id] }, acceptRepeats: ['write'] },
+        ANN,
+      )
     }
     await worker.drain()
     expect([await handle.state(), failures, await effects()]).toEqual(['completed', 2, ['credit', 'apology']])

@@ -75,8 +75,8 @@ describe.each(['postgres', 'sqlite'] as const)('workers on %s', (kind) => {
   it('share the jobs that one of them has started, and count no crash', async () => {
     const fleet = await openFleet(kind)
     const [web] = await fleet.addWorkers(3)
-    await fleet.startAll(range(34), web)
-    await expect.poll(fleet.perWorker).toEqual([10, 10, 10])
+    await fleet.startAll(range(304), web)
+    await expect.poll(fleet.perWorker).toEqual([100, 100, 100])
     expect(await fleet.count('crashes > 0')).toBe(0)
   })
 

@@ -18,12 +18,19 @@ export function lagsOf({ type, id, name }: WorkerView, lags: readonly Lag[]): La
 
 /** Returns phrases such as `2 per key`. Omits the limit of a worker if the overall limit is reached first. */
 export function describeLimits({ limits }: WorkerView, printDuration: (ms: number) => string): string[] {
-  const { concurrency = Infinity, concurrencyPerKey, concurrencyPerWorker = Infinity, rate } = limits
+  const {
+    concurrency = Infinity,
+    concurrencyPerKey,
+    concurrencyPerWorker = Infinity,
+    rate,
+    ratePerKey,
+  } = limits
   return [
     concurrency < Infinity && `${concurrency} at once`,
     concurrencyPerKey !== undefined && `${concurrencyPerKey} per key`,
     concurrencyPerWorker < concurrency && `${concurrencyPerWorker} per worker`,
     rate !== undefined && `${rate.limit} per ${printDuration(rate.perMs)}`,
+    ratePerKey !== undefined && `${ratePerKey.limit} per ${printDuration(ratePerKey.perMs)} and key`,
   ].filter((phrase) => phrase !== false)
 }
 

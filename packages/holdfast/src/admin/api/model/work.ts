@@ -51,6 +51,7 @@ export interface WorkerView {
     readonly concurrencyPerKey?: number
     readonly concurrencyPerWorker?: number
     readonly rate?: { readonly limit: number; readonly perMs: number }
+    readonly ratePerKey?: { readonly limit: number; readonly perMs: number }
   }
 }
 

@@ -1,6 +1,8 @@
 /** Commits a transaction of the application together with the journal row that records it. */
+
 import type { BegunTransaction, TransactionOptions } from '../../../store/store.ts'
 import { readCalls } from '../journal/call-statements.ts'
+import { writeJobTransaction } from '../journal/job-transactions.ts'
 import { staleEpochError } from '../journal/journal.ts'
 import { refusalOf, writeCall } from '../journal/journal-statements.ts'
 import type { CallRow } from '../journal/rows.ts'
@@ -33,7 +35,8 @@ export async function commitWithRow(
   try {
     const written = await run.env.store.transaction(async (tx) => {
       const row = await work(tx)
-      await writeCall(tx, { ...run.writer.author, premises }, row)
+      const write = row.kind === 'job-transaction' ? writeJobTransaction : writeCall
+      await write(tx, { ...run.writer.author, premises }, row)
       return row
     }, options)
     run.writer.wrote(written, premises)

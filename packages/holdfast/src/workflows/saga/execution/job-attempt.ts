@@ -8,7 +8,7 @@
  * - An attempt uses a name for one transaction only. A second use would get the stored result, and silently skip its writes.
  * - An attempt ends after its transactions. Otherwise the job could complete, and its end would refuse their commits.
  * - If an attempt has failed, its other branches can still record what they have done. The store refuses their transactions once
- *   the job was claimed again, has begun its `onFailure`, or has ended. See `writeCall`.
+ *   the job was claimed again, has begun its `onFailure`, or has ended. See journal/job-transactions.ts.
  */
 
 import { setMaxListeners } from 'node:events'

@@ -98,6 +98,7 @@ export async function attemptWithRetries<T>(
       noteLastAttempt(run, row, { phase, beganAtMs }, error)
       return { kind: 'failed', error, unknown }
     }
+    run.hasUnusedClaim = false
     env.onRetry()
     rules.reportRetry(error, counts, attempt)
     const dueAtMs = Math.ceil(env.nowMs() + retryDelayMs(error, attempt, policy, env.store.clock))
@@ -126,7 +127,16 @@ async function beforeAttempt<T>(
   await earlier.ended(signal)
   const late = earlier.takeSuccess()
   if (late !== undefined) return { kind: 'done', value: late.value as T }
-  return signal.aborted ? { kind: 'failed', error: signal.reason, unknown } : undefined
+  if (signal.aborted) return { kind: 'failed', error: signal.reason, unknown }
+  if (!needsClaim(run, row)) return undefined
+  void run.park(run.env.nowMs())
+  return never()
+}
+
+/** True if the attempt counts towards a rate, which only a claim can grant. See runner/rates.ts. */
+function needsClaim({ isJob, hasUnusedClaim, env }: SagaRun, { stage }: CallRow): boolean {
+  const { rate, ratePerKey } = env.definition.options
+  return isJob && stage === STAGE.begun && !hasUnusedClaim && (rate ?? ratePerKey) !== undefined
 }
 
 /** Waits for the delay before an attempt, unless an earlier one succeeds meanwhile, and then for a slot. */

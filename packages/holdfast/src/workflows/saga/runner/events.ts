@@ -39,7 +39,9 @@ export async function readEvents(store: Store, kinds: readonly string[], owner: 
     ? sql`${given} cross join lateral (${selectSignals(store, oldest)}) as e`
     : sql`${given} cross join ${table('saga_signal')} as e on e.number in (select number from ${table('saga_signal')} where ${oldest})`
   return (
-    await store.read<SignalRow>(sql`select e.* from ${heads} order by e.number limit ${EVENTS_MAX}`)
+    await store.read<SignalRow>(
+      sql`select e.number, e.saga_id, e.incarnation, e.name, e.id, e.payload, e.sent_at_ms from ${heads} order by e.number limit ${EVENTS_MAX}`,
+    )
   ).map(toSignal)
 }
 

@@ -1,7 +1,7 @@
 /** The one statement with which a runner looks for work of all its kinds. */
 
 import { isLeased } from '../../../primitives/lease/heartbeat.ts'
-import { constantLimit, hiddenLimit } from '../../../store/sql/planner.ts'
+import { byIndex, constantLimit, hiddenLimit } from '../../../store/sql/planner.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import { isKindPaused } from '../journal/can-run.ts'
@@ -67,16 +67,17 @@ export async function pollKinds(store: Store, poll: Poll): Promise<PollResult> {
     and poll_at_ms between found.due_at_ms and now_ms order by poll_at_ms ${hiddenLimit(poll.maxCount)}`
   const ofDue = (aggregate: Sql) =>
     sql`case when due_at_ms <= now_ms and is_paused = 0
-      then (select ${aggregate} from (select * from (${due}) as heads ${constantLimit(COUNT_MAX)}) as counted) end`
+      then (select ${aggregate} from (select crashes from (${due}) as heads ${constantLimit(COUNT_MAX)}) as counted) end`
   const rows = await store.read<PollRow>(
-    sql`with fleet as materialized (select ${dialect.nowMs} as now_ms,
+    byIndex(sql`with fleet as materialized (select ${dialect.nowMs} as now_ms,
         (select count(*) from ${table('lease')} as l where scope = ${RUNNERS} and until_ms > 0 and l.name <> ${poll.owner}
           and (select 1 from ${table('saga_runner')} as r where r.owner = l.name and ${dialect.isOneOf(sql`r.name`, 'text', poll.kinds)} limit 1) = 1) as peers,
         (select 1 from ${table('saga_runner')} where owner = ${poll.owner} limit 1) as is_registered,
         case when ${hasExpiredRunner(store)} then 1 else 0 end as has_expired)
-      select fleet.*, found.*, ${ofDue(sql`count(*)`)} as due, ${ofDue(sql`max(crashes)`)} as crashes
+      select now_ms, peers, is_registered, has_expired, kind, due_at_ms, tick_at_ms, unread, requested, is_paused,
+        ${ofDue(sql`count(*)`)} as due, ${ofDue(sql`max(crashes)`)} as crashes
       from fleet left join ${firstWork(store, poll)} 
-        on coalesce(due_at_ms, tick_at_ms, unread, requested) is not null or is_paused = 1`,
+        on coalesce(due_at_ms, tick_at_ms, unread, requested) is not null or is_paused = 1`),
   )
   const fleet = rows[0] as PollRow
   const nowMs = Number(fleet.now_ms)

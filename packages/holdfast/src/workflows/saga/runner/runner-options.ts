@@ -8,8 +8,8 @@ import type { DeclaredSchedule } from './declared-schedules.ts'
 export interface SagaRunnerOptions {
   /**
    * The maximum number of jobs and sagas of all kinds that run concurrently. Waiting ones do not count, and the run of
-   * `hf.cron` may exceed it. One slot stays free for each idle kind, up to a tenth. Default: no common limit, and 10 of
-   * each kind. See `concurrencyPerWorker`.
+   * `hf.cron` may exceed it. One slot stays free for each idle kind, up to a tenth. Default: no common limit, and of
+   * each kind 10 jobs or 100 sagas. See `concurrencyPerWorker`.
    */
   readonly concurrency?: number | undefined
   /**

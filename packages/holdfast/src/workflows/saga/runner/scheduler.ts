@@ -2,7 +2,7 @@
  * Decides which due sagas run next. Uses no clock and no I/O. See docs/design/saga-scheduling.md.
  *
  * A saga occupies a slot of its concurrency limits only while a runner has it in memory. It counts towards a
- * rate only when it begins. Cancelled sagas bypass all limits, so that they can end without delay.
+ * rate when it begins, and a job does so with each attempt. Cancelled sagas bypass all limits, so that they can end without delay.
  *
  * Within one priority, the kinds of sagas take turns (slot-shares.ts). The run of a schedule comes first, and
  * needs no free slot of the runner.
@@ -21,13 +21,17 @@ export interface Candidate {
   readonly hasBegun: boolean
   readonly isCancelled: boolean
   readonly crashes: number
-  /** The number of sagas with this key that have begun in the current window of the rate. */
-  readonly begunInWindow: number
+  /** True if its claim counts towards the rates of its kind. */
+  readonly isRated: boolean
+  /** What the current window of `ratePerKey` has counted for its key. */
+  readonly usedByKey: number
 }
 
 /** The limits of one definition, and the number of its sagas that all runners have in memory, by key. */
-export interface Usage extends Pick<ResolvedSagaOptions, 'concurrency' | 'concurrencyPerKey' | 'rate'> {
+export interface Usage extends Pick<ResolvedSagaOptions, 'concurrency' | 'concurrencyPerKey' | 'ratePerKey'> {
   readonly held: ReadonlyMap<string, number>
+  /** How many more claims the current window of `rate` allows. */
+  readonly leftInWindow: number
 }
 
 export interface Capacity {
@@ -131,26 +135,30 @@ class Slots {
   isBlockedByKey = false
   readonly #usage: Usage
   readonly #held: Map<string, number>
-  readonly #begun = new Map<string, number>()
+  readonly #usedByKey = new Map<string, number>()
   #free: number
+  #leftInWindow: number
 
   constructor(usage: Usage) {
     this.#usage = usage
     this.#held = new Map(usage.held)
     this.#free = freeSlots(usage)
+    this.#leftInWindow = usage.leftInWindow
   }
 
-  take({ key, hasBegun, begunInWindow }: Candidate): boolean {
-    if (this.#free <= 0) return false
-    const { concurrencyPerKey = Infinity, rate } = this.#usage
-    const [held, begun] = [this.#held.get(key) ?? 0, this.#begun.get(key) ?? begunInWindow]
-    if (held >= concurrencyPerKey || (!hasBegun && begun >= (rate?.limit ?? Infinity))) {
+  take({ key, isRated, usedByKey }: Candidate): boolean {
+    if (this.#free <= 0 || (isRated && this.#leftInWindow <= 0)) return false
+    const { concurrencyPerKey = Infinity, ratePerKey } = this.#usage
+    const [held, used] = [this.#held.get(key) ?? 0, this.#usedByKey.get(key) ?? usedByKey]
+    if (held >= concurrencyPerKey || (isRated && used >= (ratePerKey?.limit ?? Infinity))) {
       this.isBlockedByKey = true
       return false
     }
     this.#free -= 1
     this.#held.set(key, held + 1)
-    if (!hasBegun) this.#begun.set(key, begun + 1)
+    if (!isRated) return true
+    this.#leftInWindow -= 1
+    this.#usedByKey.set(key, used + 1)
     return true
   }
 }

@@ -78,20 +78,27 @@ export class SlotShares {
   }
 }
 
-const SLOTS_PER_KIND = 10
+/** A job often computes. A saga mostly waits for other services, and ten slow calls must not stop the rest of its kind. */
+const SLOTS_PER_KIND = { job: 10, saga: 100 }
 
 /** The limits of one kind in one worker. Operators read them from `saga_runner`. */
-export interface Limits extends Pick<ResolvedSagaOptions, 'concurrency' | 'concurrencyPerKey' | 'rate'> {
+export interface Limits
+  extends Pick<ResolvedSagaOptions, 'concurrency' | 'concurrencyPerKey' | 'rate' | 'ratePerKey'> {
   readonly concurrencyPerWorker: number
 }
 
 /** A kind has the default number of slots, unless the application has set a larger limit for it or for the worker. */
-export function limitsOf({ options }: AnySaga, ofWorker: number | undefined): Limits {
-  const { concurrency, concurrencyPerKey, rate } = options
+export function limitsOf({ kind, options }: AnySaga, ofWorker: number | undefined): Limits {
+  const { concurrency, concurrencyPerKey, rate, ratePerKey } = options
   const {
-    concurrencyPerWorker = Math.max(SLOTS_PER_KIND, concurrency ?? 0, concurrencyPerKey ?? 0, ofWorker ?? 0),
+    concurrencyPerWorker = Math.max(
+      SLOTS_PER_KIND[kind],
+      concurrency ?? 0,
+      concurrencyPerKey ?? 0,
+      ofWorker ?? 0,
+    ),
   } = options
-  return { concurrency, concurrencyPerKey, concurrencyPerWorker, rate }
+  return { concurrency, concurrencyPerKey, concurrencyPerWorker, rate, ratePerKey }
 }
 
 export function sharesOf(sagas: readonly AnySaga[], ofWorker: number | undefined): SlotShares {

@@ -7,8 +7,10 @@
 import type { Model, Move } from './explore.ts'
 
 export interface ClaimRules {
-  /** A write needs the current epoch of its process's lease, and keeps that lease from being revoked. */
+  /** A write needs the current epoch of its process's lease. */
   readonly checksLease: boolean
+  /** The checked writes that keep that lease from being revoked. A job's transaction only reads it. */
+  readonly locksLease: readonly (typeof WRITES)[number][]
   readonly checksHolder: boolean
   readonly checksEpoch: boolean
   /** A checked write keeps the saga from being claimed or released until it has committed. */
@@ -59,7 +61,7 @@ interface World {
   readonly faultsLeft: ClaimFaults
 }
 
-const WRITES = ['start', 'park', 'call', 'park', 'end'] as const
+const WRITES = ['start', 'park', 'call', 'transaction', 'park', 'end'] as const
 
 type Add = (label: string, change: (w: World) => unknown, fault?: keyof ClaimFaults) => void
 
@@ -87,7 +89,11 @@ export function claimModel(rules: ClaimRules, faults: Partial<ClaimFaults>): Mod
 
   function addProcessMoves({ saga, runs, writes, leases }: World, p: number, add: Add): void {
     const checked = writes.filter(({ isChecked }) => isChecked)
-    if (!rules.checksLease || checked.every(({ run }) => run.process !== p))
+    if (
+      !checked.some(
+        ({ run, index }) => run.process === p && rules.locksLease.includes(WRITES[index] ?? 'end'),
+      )
+    )
       add(`the lease of process ${p} is revoked`, (w) => (w.leases[p] as number)++, 'pause')
     if (runs[p] !== null) add(`process ${p} drops the saga`, (w) => drop(w, p), 'drop')
     if (saga === null || saga.written === WRITES.length || (rules.locksSaga && checked.length > 0)) return

@@ -2,7 +2,13 @@ import { describe, expect, it } from 'vitest'
 import { type ClaimFaults, type ClaimRules, claimModel } from './claims.ts'
 import { explore } from './explore.ts'
 
-const PROTOCOL: ClaimRules = { checksLease: true, checksHolder: true, checksEpoch: true, locksSaga: true }
+const PROTOCOL: ClaimRules = {
+  checksLease: true,
+  locksLease: ['start', 'park', 'call', 'end'],
+  checksHolder: true,
+  checksEpoch: true,
+  locksSaga: true,
+}
 const STALE = 'a former holder changes the saga'
 
 const problemsOf = (rules: ClaimRules, faults: Partial<ClaimFaults>): string[] => [
@@ -24,5 +30,18 @@ describe('a saga that moves between processes', () => {
     ['locksSaga', { drop: 1 }, STALE],
   ])('needs the rule %s against %j', (rule, faults, problem) => {
     expect(problemsOf({ ...PROTOCOL, [rule]: false }, faults)).toContain(problem)
+  })
+
+  it('needs a lock on the lease for a start, which has no row to lock', () => {
+    expect(problemsOf({ ...PROTOCOL, locksLease: ['park', 'call', 'end'] }, { pause: 1 })).toEqual([
+      'a start commits after it was reported as failed',
+    ])
+  })
+
+  it("needs the lock on the saga for a job's transaction, which does not lock the lease", () => {
+    const withoutLock = { ...PROTOCOL, locksSaga: false }
+    expect(problemsOf(withoutLock, { pause: 1 })).toContain(STALE)
+    const locksLease = [...PROTOCOL.locksLease, 'transaction'] as const
+    expect(problemsOf({ ...withoutLock, locksLease }, { pause: 1 })).toEqual([])
   })
 })

@@ -1,0 +1,114 @@
+/** `rate` and `ratePerKey` count every attempt of a job, and the start of a saga. */
+import { advance } from 'holdfast/testing'
+import { describe, expect, it } from 'vitest'
+import { inThisRun, storeKinds } from '#support/stores'
+import { until } from '#support/wait'
+import { freshShop, openShop } from '../messages/shop.ts'
+
+const HOUR = 3_600_000
+const QUICKLY = { initialDelayMs: 1, maxDelayMs: 1 }
+const inputs = (length: number) => Array.from({ length }, (_, input) => ({ input }))
+const perHour = (limit: number) => ({ limit, perMs: HOUR })
+
+describe.each(inThisRun(storeKinds))('a rate on %s', (kind) => {
+  it.for([
+    ['rate', { rate: perHour(5) }, 5],
+    ['ratePerKey', { ratePerKey: perHour(2) }, 8],
+    ['both', { rate: perHour(7), ratePerKey: perHour(2) }, 7],
+  ] as const)('with %s limits jobs that have four keys', async ([, limits, perWindow]) => {
+    const { hf } = await freshShop(kind)
+    const sent: number[] = []
+    const mail = hf.job('mail', (n: number) => void sent.push(n % 4), {
+      ...limits,
+      key: (n) => `customer-${n % 4}`,
+    })
+    await mail.startMany(hf, inputs(40))
+    const worker = hf.worker([mail])
+    expect([await worker.drain(), sent.length]).toEqual([true, perWindow])
+    expect(Math.max(...sent.map((key) => sent.filter((other) => other === key).length))).toBe(2)
+    await advance(worker, HOUR)
+    expect(sent).toHaveLength(2 * perWindow)
+  })
+
+  it.for([
+    ['rate', {}],
+    ['rate', { retryAfterMs: 5, isUnavailable: true }],
+    ['ratePerKey', {}],
+  ] as const)('with %s counts the retries after an error with %j', async ([option, fields]) => {
+    const { hf } = await freshShop(kind)
+    let calls = 0
+    function work(_: number): never {
+      calls += 1
+      throw Object.assign(new Error('503'), fields)
+    }
+    const text = hf.job('text', work, { [option]: perHour(5), retry: QUICKLY })
+    await text.startMany(hf, inputs(2))
+    const worker = hf.worker([text])
+    expect([await worker.drain(), calls]).toEqual([true, 5])
+    await advance(worker, HOUR)
+    expect(calls).toBe(10)
+  })
+
+  it('holds across workers, and counts an attempt that a stop has interrupted', async () => {
+    const { hf, url } = await freshShop(kind)
+    let calls = 0
+    const define = (one: typeof hf) =>
+      one.job(
+        'text',
+        (_: number, { signal }) => {
+          calls += 1
+          return new Promise((_, reject) => signal.addEventListener('abort', reject))
+        },
+        { rate: perHour(5) },
+      )
+    const workers = [hf, openShop(url).hf].map((one) => one.worker([define(one)]))
+    await define(hf).startMany(hf, inputs(3))
+    for (const [i, worker] of workers.entries()) {
+      await worker.start()
+      await until(() => calls >= (i === 0 ? 3 : 5))
+      await worker.stop({ drainTimeoutMs: 0 })
+    }
+    expect([await workers[0]?.drain(), calls]).toEqual([true, 5])
+  })
+
+  it('does not delay onFailure or its retries, although other jobs wait', async () => {
+    const { hf } = await freshShop(kind)
+    const reports: number[] = []
+    const text = hf.job(
+      'text',
+      (n: number) => Promise.reject(Object.assign(new Error('503'), { final: n === 29 })),
+      {
+        rate: perHour(30),
+        retry: QUICKLY,
+        onFailure(_, { attempt }) {
+          reports.push(attempt)
+          if (attempt === 1) throw Object.assign(new Error('busy'), { retryAfterMs: 60_000 })
+        },
+      },
+    )
+    const failing = await text.start(hf, 29)
+    await text.startMany(hf, inputs(29))
+    const worker = hf.worker([text])
+    await advance(worker, 60_000)
+    expect([reports, await failing.state()]).toEqual([[1, 2], 'failed'])
+  })
+
+  it('counts only the start of a saga', async () => {
+    const { hf } = await freshShop(kind)
+    let completed = 0
+    const order = hf.saga(
+      'order',
+      async (s, _: number) => {
+        await s.step('pay', ({ attempt }) => (attempt < 3 ? Promise.reject(new Error('503')) : 0), {
+          retry: QUICKLY,
+        })
+        await s.sleep('pause', 60_000)
+        await s.step('ship', () => completed++)
+      },
+      { rate: perHour(3), key: String },
+    )
+    await order.startMany(hf, inputs(10))
+    await advance(hf.worker([order]), 60_000)
+    expect(completed).toBe(3)
+  })
+})
