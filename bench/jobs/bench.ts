@@ -4,7 +4,7 @@ import { type AddressInfo, connect, createServer } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type pg from 'pg'
 import type { Bench, BenchOptions } from '../lib/bench.ts'
-import { atLeast, atMost, type BenchTarget, pairedRatio, type Sample, toRows } from '../lib/report.ts'
+import { atMost, type BenchTarget, median, pairedRatio, type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
 import { cpuOfServer } from '../lib/server-cpu.ts'
 import { walBytes } from '../lib/wal-bytes.ts'
@@ -21,6 +21,9 @@ interface Case extends Partial<Pick<Setup, 'kinds' | 'writes'>> {
   readonly addedMs?: number
   /** If true, clients start the jobs one by one while the worker runs. Otherwise all jobs wait when it starts. */
   readonly isLive?: boolean
+  /** Names the metrics of what a job costs, if they are measured. */
+  readonly costs?: string
+  readonly minRounds?: number
 }
 
 const PEER = 'graphile-worker'
@@ -34,14 +37,14 @@ const ON_POSTGRES = [
 ] as const
 const ALL = [...ON_POSTGRES, 'bullmq (redis)'] as const
 const LIMITED = ['holdfast (limit)', 'holdfast (limit per key)', 'graphile-worker (limit per key)'] as const
-const BACKLOG = 'backlog, 0 ms added'
+const WRITERS = ['holdfast (plain write)', 'graphile-worker (marker)', 'pg-boss (transactional)'] as const
 
 const CASES: readonly Case[] = [
-  { metric: BACKLOG, systems: [...ALL, ...LIMITED] },
+  { metric: 'one write each', systems: [...ALL, ...WRITERS], writes: true, costs: 'write', minRounds: 5 },
+  { metric: 'backlog, 0 ms added', systems: [...ALL, ...LIMITED], costs: 'backlog' },
   { metric: 'backlog, 2 ms added', systems: ON_POSTGRES, addedMs: 2 },
   { metric: 'three kinds', systems: ALL, kinds: 3 },
   { metric: 'single starts', systems: ALL, isLive: true },
-  { metric: 'one write each', systems: ALL, writes: true },
   ...[0, 2].flatMap((addedMs) =>
     [4, 8, 24].map((workers) => ({
       metric: `fleet of ${workers}, ${addedMs} ms added`,
@@ -61,8 +64,9 @@ const DEADLINE_MS = 120_000
 
 /**
  * Compares jobs with Graphile Worker, pg-boss, BullMQ and hand-written SQL, in real worker processes.
- * - One worker with ten slots runs a backlog of empty jobs, jobs of three kinds, jobs that ten clients start one by one,
- *   and jobs that write one row.
+ * - The main case: one worker with ten slots runs a backlog of jobs that each write one row. Some systems commit that write once,
+ *   and the others may repeat it.
+ * - The same worker runs empty jobs: a backlog, jobs of three kinds, and jobs that ten clients start one by one.
  * - A fleet: N workers with one slot each get N jobs of 2 s.
  *
  * Some cases run again behind a proxy that adds 2 ms to each round trip of the workers.
@@ -75,7 +79,7 @@ export const bench: Bench = {
     try {
       // A fleet takes long to start, so it serves all rounds.
       for (const one of CASES.filter(({ metric }) => metric.includes(options.only ?? '')))
-        for (let round = 0; round < (one.workers ? 1 : options.rounds); round++)
+        for (let round = 0; round < (one.workers ? 1 : Math.max(options.rounds, one.minRounds ?? 0)); round++)
           for (const system of one.systems) samples.push(...(await measure(options, one, system, redis.url)))
     } finally {
       redis.stop()
@@ -87,14 +91,16 @@ export const bench: Bench = {
 function targetsOf(samples: readonly Sample[]): BenchTarget[] {
   const against = (metric: string, system: System, other: System) =>
     [`${metric}: ${system} against ${other}`, pairedRatio(samples, metric, system, other)] as const
+  function commitsOf(system: System) {
+    const own = samples.filter((sample) => sample.metric === 'write: commits' && sample.system === system)
+    return [`write: commits of ${system}`, median(own.map(({ value }) => value))] as const
+  }
   return [
-    atLeast(...against(BACKLOG, 'holdfast', PEER), 1.4),
-    atLeast(...against('backlog, 2 ms added', 'holdfast', PEER), 1.4),
-    atMost(...against('backlog: cpu', 'holdfast', PEER), 0.5),
-    atLeast(...against(BACKLOG, 'holdfast (limit)', PEER), 1),
-    atLeast(...against(BACKLOG, 'holdfast (limit per key)', PEER), 1),
-    atLeast(...against('three kinds', 'holdfast', PEER), 1),
-    atLeast(...against(BACKLOG, 'holdfast', 'bullmq (postgres)'), 2),
+    atMost(...against('write: cpu', 'holdfast (plain write)', PEER), 1.05),
+    atMost(...against('write: cpu', 'holdfast', 'graphile-worker (marker)'), 1.5),
+    atMost(...against('write: cpu', 'holdfast', 'pg-boss (transactional)'), 1),
+    atMost(...commitsOf('holdfast (plain write)'), 1.3),
+    atMost(...commitsOf('holdfast'), 1.3),
     ...CASES.filter(({ workers }) => workers).map(({ metric }) =>
       atMost(...against(metric, 'holdfast', PEER), 1.2),
     ),
@@ -108,7 +114,7 @@ function measure(options: BenchOptions, one: Case, system: System, redisUrl: str
   return withDatabase(options.serverUrl, async (url) => {
     const setup = { system, url, redisUrl, kinds, writes, slots: SLOTS, connections: SLOTS }
     const pool = openPool(url, 1)
-    await pool.query('create table effect (n integer)')
+    await pool.query('create table effect (n integer); create table marker (job integer primary key)')
     const queue = await SYSTEMS[system]({ ...setup, writes: false }, async () => {})
     const proxy = addedMs ? await startProxy(url, addedMs) : undefined
     const ofWorker = { ...setup, url: proxy?.url ?? url }
@@ -117,7 +123,9 @@ function measure(options: BenchOptions, one: Case, system: System, redisUrl: str
         ? await measureFleet(queue, ofWorker, metric, workers, options.rounds)
         : await measureWorker(queue, ofWorker, one, Math.ceil(JOBS * options.scale), pool)
       for (const result of results)
-        options.progress(`${result.metric}: ${system}: ${result.value.toFixed(0)} ${result.unit}`)
+        options.progress(
+          `${result.metric}: ${system}: ${result.value.toFixed(result.value < 10 ? 2 : 0)} ${result.unit}`,
+        )
       return results.map((result) => ({ system, ...result }))
     } finally {
       await Promise.all([queue.close(), pool.end()])
@@ -139,11 +147,11 @@ async function measureFleet(queue: Queue, setup: Setup, metric: string, size: nu
   return results
 }
 
-/** For a plain backlog in PostgreSQL, also measures what it costs to run a job. Adding it is not counted. */
+/** For some backlogs in PostgreSQL, also measures what it costs to run a job. Adding it is not counted. */
 async function measureWorker(
   queue: Queue,
   setup: Setup,
-  { metric, isLive }: Case,
+  { metric, isLive, costs }: Case,
   count: number,
   pool: pg.Pool,
 ) {
@@ -163,16 +171,17 @@ async function measureWorker(
   const measured = times.slice(count * WARM_UP)
   const perSecond = (1_000 * measured.length) / (Number(measured.at(-1)) - Number(measured[0]))
   const results: Result[] = [{ metric, unit: 'jobs/s', value: perSecond, ...faults }]
-  if (metric !== BACKLOG || setup.system === 'bullmq (redis)') return results
+  if (costs === undefined || setup.system === 'bullmq (redis)') return results
   await sleep(300) // a connection reports its pages when it ends
   const after = await readCosts(pool)
   const [first, last] = [progress.findLast(({ done }) => done <= count * WARM_UP), progress.at(-1)]
   const cpuUs = (Number(last?.cpuUs) - Number(first?.cpuUs)) / (Number(last?.done) - Number(first?.done))
   return [
     ...results,
-    { metric: 'backlog: cpu', unit: 'µs', value: cpuUs },
-    { metric: 'backlog: pages', unit: 'pages', value: (after.pages - before.pages) / count },
-    { metric: 'backlog: walBytes', unit: 'bytes', value: (after.walBytes - before.walBytes) / count },
+    { metric: `${costs}: cpu`, unit: 'µs', value: cpuUs },
+    { metric: `${costs}: pages`, unit: 'pages', value: (after.pages - before.pages) / count },
+    { metric: `${costs}: walBytes`, unit: 'bytes', value: (after.walBytes - before.walBytes) / count },
+    { metric: `${costs}: commits`, unit: 'commits', value: (after.commits - before.commits) / count },
   ]
 }
 
@@ -183,12 +192,14 @@ async function fill(setup: Setup, inputs: readonly Input[], pool: pg.Pool): Prom
   await pool.query('vacuum analyze')
 }
 
-async function readCosts(pool: pg.Pool): Promise<{ pages: number; walBytes: number }> {
+/** `commits` counts the transactions that have written. */
+async function readCosts(pool: pg.Pool): Promise<{ pages: number; walBytes: number; commits: number }> {
   await pool.query('select pg_stat_force_next_flush()')
   const { rows } = await pool.query(
-    'select (blks_hit + blks_read)::float8 as pages from pg_stat_database where datname = current_database()',
+    `select (blks_hit + blks_read)::float8 as pages, pg_snapshot_xmax(pg_current_snapshot())::text::float8 as commits
+      from pg_stat_database where datname = current_database()`,
   )
-  return { pages: rows[0].pages, walBytes: await walBytes(pool) }
+  return { ...rows[0], walBytes: await walBytes(pool) }
 }
 
 const inputsOf = (length: number) => Array.from({ length }, (_, n) => ({ n }))

@@ -7,16 +7,21 @@ const keyOf = ({ n }: Input): string => `customer-${n % 200}`
 
 export const SYSTEMS = {
   holdfast: onHoldfast({}),
+  'holdfast (plain write)': (setup, work) =>
+    onHoldfast({})({ ...setup, writes: false }, withWrite(setup, work)),
   'holdfast (limit)': onHoldfast({ concurrency: 10 }),
   'holdfast (limit per key)': onHoldfast({ key: keyOf, concurrencyPerKey: 1 }),
   'by hand': byHand,
   'graphile-worker': onGraphile({}, () => ({})),
+  'graphile-worker (marker)': (setup, work) =>
+    onGraphile({}, () => ({}))({ ...setup, writes: false }, withMarkedWrite(setup, work)),
   'graphile-worker (limit per key)': onGraphile({}, (input) => ({ queueName: keyOf(input) })),
   'graphile-worker (local queue)': onGraphile(
     { localQueue: { size: 500 }, completeJobBatchDelay: 0, failJobBatchDelay: 0 },
     () => ({}),
   ),
   'pg-boss': onBoss,
+  'pg-boss (transactional)': onTransactionalBoss,
   'bullmq (postgres)': onBull('postgres'),
   'bullmq (redis)': onBull('redis'),
 } satisfies Record<string, Open>
@@ -54,12 +59,32 @@ function onHoldfast(limits: object): Open {
   }
 }
 
-/** The other queues give a job no transaction, so a repeated job repeats its write. */
+/** Writes without a transaction of the job, so a repeated job repeats its write. */
 function withWrite({ url, connections, writes }: Setup, work: Work): Work {
   if (!writes) return work
   const pool = openPool(url, connections)
   return async (input) => {
     await pool.query({ name: 'write', text: 'insert into effect values ($1)', values: [input.n] })
+    await work(input)
+  }
+}
+
+/** The recipe for a write that commits once, if the queue offers none: a transaction that also inserts a marker of the job. */
+function withMarkedWrite({ url, connections, writes }: Setup, work: Work): Work {
+  if (!writes) return work
+  const pool = openPool(url, connections)
+  return async (input) => {
+    const [client, values] = [await pool.connect(), [input.n]]
+    await client.query('begin')
+    const marked = await client.query({
+      name: 'mark',
+      text: 'insert into marker values ($1) on conflict do nothing',
+      values,
+    })
+    if (marked.rowCount === 1)
+      await client.query({ name: 'write', text: 'insert into effect values ($1)', values })
+    await client.query('commit')
+    client.release()
     await work(input)
   }
 }
@@ -117,6 +142,37 @@ async function onBoss(setup: Setup, given: Work): Promise<Queue> {
         )
       }
     },
+    close: () => boss.stop(),
+  }
+}
+
+/** Its write commits with the end of its job. It works through a backlog without pauses only in batches, so two jobs share each transaction. */
+async function onTransactionalBoss({ url, slots }: Setup, work: Work): Promise<Queue> {
+  const { PgBoss } = await import('pg-boss')
+  const boss = new PgBoss({ connectionString: url, max: slots + 3 }).on('error', console.error)
+  const [name = ''] = namesOf(1)
+  await boss.start()
+  await boss.createQueue(name)
+  const options = {
+    batchSize: 2,
+    localConcurrency: slots,
+    pollingIntervalSeconds: 0.5,
+    burstWhenBatchFull: true,
+  }
+  return {
+    add: (input) => boss.send(name, input),
+    addMany: (inputs) =>
+      boss.insert(
+        name,
+        inputs.map((data) => ({ data })),
+      ),
+    startWorker: () =>
+      boss.work(name, { ...options, transactional: true }, async (jobs, tx) => {
+        for (const { data } of jobs as { data: Input }[]) {
+          await tx.executeSql('insert into effect values ($1)', [data.n])
+          await work(data)
+        }
+      }),
     close: () => boss.stop(),
   }
 }

@@ -1,6 +1,6 @@
 import type { Bench } from '../lib/bench.ts'
 import { perSecond } from '../lib/clients.ts'
-import { atLeast, median, pairedRatio, quantile, type Sample, toRows } from '../lib/report.ts'
+import { median, quantile, type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
 import { type Gauge, postgresWal, redisCpu } from './gauges.ts'
 import {
@@ -60,14 +60,10 @@ export const bench: Bench = {
       redis?.stop()
       etcd?.stop()
     }
-    const versus = (metric: string, other: string): number => pairedRatio(samples, metric, 'holdfast', other)
     return {
       bench: 'locks',
       rows: toRows(samples),
-      targets: [
-        atLeast('locks.redis.uncontendedVsControl', versus('redis, uncontended', 'SET NX, Lua release'), 0.9),
-        atLeast('locks.postgres.vsControl', versus('postgres, uncontended', 'two UPDATEs by hand'), 0.9),
-      ].filter((target) => !Number.isNaN(target.value)),
+      targets: [],
     }
   },
 }

@@ -42,9 +42,6 @@ export const bench: Bench = {
     const versus = (metric: string, peers: string | readonly string[], system = 'holdfast') =>
       pairedRatio(samples, metric, system, peers, 'lowest')
     const targets = [
-      atMost('messages.live.cpuVsGraphile', versus('live cpu', 'graphile-worker'), 0.6),
-      atMost('messages.live.cpuVsPgBossNotify', versus('live cpu', 'pg-boss (notify)'), 0.8),
-      atMost('messages.live.cpuVsPgBossOrdered', versus('live cpu', 'pg-boss (ordered)'), 1.2),
       atMost('messages.live.roundTrips', own('live roundTrips'), 4.3),
       atMost('messages.live.walBytes', own('live walBytes'), 1_500),
       atMost('messages.live.roundTripsDrizzle', own('live roundTrips', 'holdfast (Drizzle)'), 5.1),

@@ -2,7 +2,7 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
 import type { Bench, BenchOptions } from '../lib/bench.ts'
-import { atMost, type BenchTarget, type Sample, toRows } from '../lib/report.ts'
+import { atLeast, atMost, type BenchTarget, pairedRatio, type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
 import { COUNTS } from './counts.ts'
 import type { Answer, Job } from './job.ts'
@@ -14,7 +14,9 @@ const CASES: readonly Pick<Job, 'steps' | 'kind' | 'concurrency'>[] = [
   { steps: 3, kind: 'trivial', concurrency: 64 },
   { steps: 3, kind: 'trivial', concurrency: 1 },
   { steps: 3, kind: 'row', concurrency: 64 },
+  { steps: 3, kind: 'waiting', concurrency: 100 },
 ]
+const WAITING = '3 waiting steps, 100 at a time'
 
 /**
  * Compares sagas with DBOS Transact and with a minimal baseline, and counts what waiting costs. Also measures
@@ -36,13 +38,15 @@ export const bench: Bench = {
       samples.push({ system, metric: 'recovery of 50 half-done sagas', unit: 'ms', value })
       progress(`recovery: ${system}: ${value.toFixed(0)} ms`)
     }
-    const targets: BenchTarget[] = []
-    for (const { metric, unit, target, bound, measure } of COUNTS.filter(({ metric }) =>
+    const targets: BenchTarget[] = wanted(WAITING)
+      ? [atLeast('saga.waiting.vsDbos', pairedRatio(samples, WAITING, 'holdfast', 'dbos'), 1)]
+      : []
+    for (const { metric, unit, target, measure } of COUNTS.filter(({ metric }) =>
       wanted(`count: ${metric}`),
     )) {
       const value = await withDatabase(serverUrl, (url) => measure(url, options.scale))
       samples.push({ system: 'holdfast', metric, unit, value })
-      targets.push(atMost(target, value, bound))
+      if (target !== undefined) targets.push(atMost(target.name, value, target.atMost))
       progress(`${metric}: ${value.toFixed(2)} ${unit}`)
     }
     return { bench: 'saga', rows: toRows(samples), targets }
@@ -63,7 +67,7 @@ async function measureSystems(
       kind,
       mode: 'measure',
       concurrency,
-      durationMs: 2_000 * scale,
+      durationMs: (kind === 'waiting' ? 5_000 : 2_000) * scale,
       count: 0,
     }
     const { answer, commits } = await measure(serverUrl, job)

@@ -1,5 +1,6 @@
+import { setTimeout as sleep } from 'node:timers/promises'
 import { openPool } from '../lib/server.ts'
-import type { Job, SagaSystem } from './job.ts'
+import { type Job, type SagaSystem, WAIT_MS } from './job.ts'
 
 /**
  * The baseline: a minimal saga journal that does not batch its writes. It commits once when a saga starts,
@@ -24,6 +25,7 @@ export async function open(job: Job): Promise<SagaSystem> {
             text: 'insert into business (id, v) values ($1, $2)',
             values: [`${id}/${i}`, 'x'],
           })
+        if (job.kind === 'waiting') await sleep(WAIT_MS)
         await append(id, i)
       }
       await append(id, job.steps + 1)

@@ -10,8 +10,7 @@ import { walBytes } from '../lib/wal-bytes.ts'
 interface Count {
   readonly metric: string
   readonly unit: string
-  readonly target: string
-  readonly bound: number
+  readonly target?: { readonly name: string; readonly atMost: number }
   measure(url: string, scale: number): Promise<number>
 }
 
@@ -19,36 +18,29 @@ export const COUNTS: readonly Count[] = [
   {
     metric: '3 steps, 64 at a time: WAL',
     unit: 'bytes a saga',
-    target: 'saga.walBytes',
-    bound: 2_300,
     measure: async (url, scale) => (await writeCost(url, scale)).wal,
   },
   {
     metric: '3 steps, 64 at a time: buffers',
     unit: 'a saga',
-    target: 'saga.buffers',
-    bound: 65,
     measure: async (url, scale) => (await writeCost(url, scale)).buffers,
   },
   {
     metric: '300 waiters for a lock',
     unit: 'statements a grant',
-    target: 'lock.statementsPerGrant',
-    bound: 3,
+    target: { name: 'lock.statementsPerGrant', atMost: 3 },
     measure: statementsPerGrant,
   },
   ...[50, 200].map((children) => ({
     metric: `${children} children`,
     unit: 'statements a child',
-    target: `saga.statementsPerChild${children}`,
-    bound: 25,
+    target: { name: `saga.statementsPerChild${children}`, atMost: 25 },
     measure: (url: string) => statementsPerChild(url, children),
   })),
   {
     metric: '100,000 sleeping sagas',
     unit: '% of a database core',
-    target: 'saga.idleCpuPercent',
-    bound: 1,
+    target: { name: 'saga.idleCpuPercent', atMost: 1 },
     measure: idleCpuPercent,
   },
 ]

@@ -1,6 +1,7 @@
+import { setTimeout as sleep } from 'node:timers/promises'
 import { DBOS } from '@dbos-inc/dbos-sdk'
 import { openPool } from '../lib/server.ts'
-import type { Job, SagaSystem } from './job.ts'
+import { type Job, type SagaSystem, WAIT_MS } from './job.ts'
 
 export async function open(job: Job): Promise<SagaSystem> {
   const pool = openPool(job.url, 20)
@@ -11,6 +12,7 @@ export async function open(job: Job): Promise<SagaSystem> {
           async () => {
             if (job.kind === 'row')
               await pool.query('insert into business (id, v) values ($1, $2)', [`${id}/${i}`, 'x'])
+            if (job.kind === 'waiting') await sleep(WAIT_MS)
             return i
           },
           { name: 'step' },

@@ -1,6 +1,7 @@
+import { setTimeout as sleep } from 'node:timers/promises'
 import { holdfast } from 'holdfast/pg'
 import { openPool } from '../lib/server.ts'
-import type { Job, SagaSystem } from './job.ts'
+import { type Job, type SagaSystem, WAIT_MS } from './job.ts'
 
 export async function open(job: Job): Promise<SagaSystem> {
   const pool = openPool(job.url, 20)
@@ -10,6 +11,7 @@ export async function open(job: Job): Promise<SagaSystem> {
   const work = hf.saga('work', async (s, steps: number) => {
     for (let i = 0; i < steps; i++) {
       if (job.kind === 'trivial') await s.step('step', async () => i)
+      else if (job.kind === 'waiting') await s.step('step', () => sleep(WAIT_MS, i))
       else {
         await s.transaction('step', (tx) =>
           tx.query('insert into business (id, v) values ($1, $2)', [`${s.sagaId}/${i}`, 'x']),
@@ -20,7 +22,7 @@ export async function open(job: Job): Promise<SagaSystem> {
     }
     return steps
   })
-  const worker = hf.worker([work], { ttlMs: 2_000, sagas: { concurrency: 500 } })
+  const worker = hf.worker([work], job.mode === 'measure' ? {} : { ttlMs: 2_000 })
   await worker.start()
   return {
     run: (id) => work.run(job.steps, { id }),

@@ -3,13 +3,16 @@ export interface Job {
   readonly system: 'holdfast' | 'dbos' | 'control'
   readonly url: string
   readonly steps: number
-  readonly kind: 'trivial' | 'row'
+  /** A `waiting` step takes `WAIT_MS`, like a call of another service. */
+  readonly kind: 'trivial' | 'row' | 'waiting'
   /** `measure`: runs sagas for a while. `hang`: leaves `count` sagas half done. `recover`: finishes them. */
   readonly mode: 'measure' | 'hang' | 'recover'
   readonly concurrency: number
   readonly durationMs: number
   readonly count: number
 }
+
+export const WAIT_MS = 100
 
 export interface Answer {
   readonly perSecond: number

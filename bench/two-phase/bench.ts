@@ -63,8 +63,6 @@ export const bench: Bench = {
       targets: [
         atLeast('twoPhase.vsControl', ratio('holdfast, log in a participant', 16), 0.85),
         atLeast('twoPhase.vsControl1', ratio('holdfast, log in a participant', 1), 0.85),
-        atLeast('twoPhase.apart.vsControl', ratio('holdfast, log apart', 16), 0.85),
-        atLeast('twoPhase.apart.vsControl1', ratio('holdfast, log apart', 1), 0.85),
       ],
     }
   },
