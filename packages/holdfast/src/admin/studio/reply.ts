@@ -36,10 +36,20 @@ export function jsonReply(status: number, value: unknown): StudioReply {
   return { status, headers, body: JSON.stringify(value ?? null) }
 }
 
+/** The errors that the request has caused, each with its status. Any other means that the server could not do its part. */
+const CLIENT_ERRORS: ReadonlyMap<string, number> = new Map([
+  ['PAYLOAD_INVALID', 400],
+  ['NAME_UNKNOWN', 404],
+  ['SAGA_NOT_FOUND', 404],
+  ['SAGA_STATE', 409],
+])
+
 /** Converts an error to a reply. Unknown errors are logged but not sent, because they may contain secrets. */
 export function errorReply(error: unknown, log: Log): StudioReply {
   if (error instanceof HttpRefusal) return jsonReply(error.status, { message: errorText(error) })
   if (isHoldfastError(error, 'CONFIG_INVALID')) return jsonReply(400, { message: errorText(error) })
+  if (isHoldfastError(error) && CLIENT_ERRORS.has(error.code))
+    return jsonReply(CLIENT_ERRORS.get(error.code) as number, { code: error.code, message: errorText(error) })
   log.warn('studio request failed', { error })
   if (isHoldfastError(error)) return jsonReply(503, { code: error.code, message: errorText(error) })
   return jsonReply(500, { message: 'the request failed; see the server log for the cause' })

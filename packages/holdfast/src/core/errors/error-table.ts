@@ -182,9 +182,10 @@ const storeErrors = {
   },
   COMMIT_UNKNOWN: {
     outcome: 'unknown',
-    message: () =>
-      'no reply to COMMIT, so the transaction may or may not have committed; if it ran in hf.once, repeat the call with the same key to settle it',
-    cause: 'The connection was lost after COMMIT was sent.',
+    message: (d: { readonly reason: string } | undefined) =>
+      `${d === undefined ? 'no reply to COMMIT' : `COMMIT was interrupted (${d.reason})`}, so the transaction may or may not have committed; ` +
+      'if it ran in hf.once, repeat the call with the same key to settle it',
+    cause: 'The connection was lost after COMMIT was sent, or the server has ended it.',
     remedy:
       '`hf.once` settles the outcome: repeat the call with the same key. It returns the stored result if the transaction has ' +
       'committed, and otherwise runs it again. Without `hf.once`, check the rows that the transaction would have written.',

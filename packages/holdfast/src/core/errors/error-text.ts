@@ -27,7 +27,7 @@ function messageOf(thrown: unknown, depth: number): string {
   if (depth >= DEPTH_MAX) return cleaned(message)
   // If all addresses of a host refuse the connection, Node throws an AggregateError with an empty message.
   if (message === '' && Array.isArray(errors))
-    return errors.map((each) => messageOf(toInspectable(each), depth + 1)).join(', ')
+    return errors.map((each) => messageOf(toInspectable(each), depth + 1)).join('; ')
   // A wrapper may quote its cause anywhere in its own message.
   const cause = CAUSE_KEYS.map((name) => Reflect.get(thrown, name)).find(isError)
   const quoted = typeof cause?.message === 'string' && cause.message !== '' && message !== cause.message

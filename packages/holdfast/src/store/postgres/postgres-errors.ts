@@ -2,6 +2,7 @@ import type { ConstraintKind } from '../../core/errors/error-table.ts'
 import { errorText } from '../../core/errors/error-text.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import { addressIn } from '../engine/address-in.ts'
+import { hasRolledBack } from '../engine/server-refusal.ts'
 import { REMOVED_MESSAGE, SEALED } from '../sql/sealed.ts'
 import { TABLE_PREFIX } from '../sql/table-prefix.ts'
 import type { PgPoolLike } from './postgres-client.ts'
@@ -25,7 +26,7 @@ const unavailable =
     new HoldfastError(
       'STORE_UNAVAILABLE',
       { reason: `PostgreSQL ${what}` },
-      { outcome: phase === 'commit' ? 'unknown' : 'not-applied', cause },
+      { outcome: phase === 'commit' && !hasRolledBack(cause) ? 'unknown' : 'not-applied', cause },
     )
 
 const constraint =
@@ -71,7 +72,13 @@ const TABLE: Readonly<Record<string, ErrorFactory>> = {
   '57P05': unavailable('ended the connection: idle for too long'),
   '53300': unavailable('has no free connections; lower the size of the pools, or raise max_connections'),
   '53100': unavailable('ran out of disk space'),
-  '53200': unavailable('ran out of memory'),
+  // The server uses this code also for its tables of a fixed size.
+  '53200': (cause, phase) =>
+    unavailable(
+      cause.routine === 'MarkAsPreparing'
+        ? 'has no free slot for a prepared transaction; raise max_prepared_transactions, or see "holdfast two-phase list"'
+        : 'ran out of memory',
+    )(cause, phase),
   '53': unavailable('ran out of disk, memory or another resource'),
   '58': unavailable('reported an operating system error'),
   // PgBouncer uses this code for all of its errors, so only the text has the reason. The server itself uses it

@@ -1,7 +1,9 @@
-import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
+import { isHoldfastError } from '../../core/errors/errors.ts'
 import { throwIfAborted } from '../../core/time/abort.ts'
+import { hasRolledBack } from '../engine/server-refusal.ts'
 import { SEALED } from '../sql/sealed.ts'
 import type { Store, TransactionOptions } from '../store.ts'
+import { commitUnknown } from './commit.ts'
 import type { OwnScope } from './own-scope.ts'
 import type { StoreContext } from './run-callback.ts'
 import { runTransaction } from './run-transaction.ts'
@@ -25,7 +27,7 @@ export async function autocommit<T>(
     return await runTransaction(context, send, given, true)
   } catch (error) {
     if (!scope?.mayHaveCommitted || !isUnanswered(error, given)) throw error
-    throw new HoldfastError('COMMIT_UNKNOWN', undefined, { cause: error })
+    throw commitUnknown(error)
   }
 }
 
@@ -33,5 +35,5 @@ function isUnanswered(error: unknown, { signal }: Pick<TransactionOptions, 'sign
   if (signal?.aborted && error === signal.reason) return true
   if (!isHoldfastError(error) || (error.cause as { code?: unknown } | undefined)?.code === SEALED)
     return false
-  return ['STORE_UNAVAILABLE', 'TRANSACTION_TIMEOUT'].includes(error.code)
+  return ['STORE_UNAVAILABLE', 'TRANSACTION_TIMEOUT'].includes(error.code) && !hasRolledBack(error.cause)
 }

@@ -10,10 +10,12 @@
  *
  * After COMMIT_UNKNOWN, the application must check its own data, or repeat the call under `hf.once`.
  */
+
 import { failpoint } from '../../core/diagnostics/failpoint.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import type { Deadline } from '../engine/deadline.ts'
 import type { Session, Statement, StatementResult } from '../engine/engine.ts'
+import { isFromServer } from '../engine/server-refusal.ts'
 import { awaitReply } from './await-reply.ts'
 import { ROLLBACK_TIMEOUT_MS } from './run-callback.ts'
 
@@ -58,9 +60,17 @@ export async function commitTransaction(
     const isRolledBack = isRejected || afterCancel === 'not-applied'
     session.release(!isRolledBack || isDisconnected)
     if (isRolledBack) throw error
-    throw new HoldfastError('COMMIT_UNKNOWN', undefined, { cause: error })
+    throw commitUnknown(error)
   }
   session.release(false)
+}
+
+/** Says why the outcome is unknown. A server that crashes or shuts down has replied, but not with the outcome. */
+export function commitUnknown(cause: unknown): HoldfastError {
+  const hasReplied = isHoldfastError(cause, 'STORE_UNAVAILABLE') && isFromServer(cause.cause)
+  return new HoldfastError('COMMIT_UNKNOWN', hasReplied ? { reason: cause.details.reason } : undefined, {
+    cause,
+  })
 }
 
 /**

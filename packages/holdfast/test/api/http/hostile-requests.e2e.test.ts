@@ -1,9 +1,10 @@
 /** On node:http and Express 4, a handler that rejects ends the process. Nothing that a client sends may cause that. */
 import { once } from 'node:events'
 import { createServer, type RequestListener } from 'node:http'
-import { createRequire } from 'node:module'
 import { type AddressInfo, connect } from 'node:net'
 import type express from 'express'
+// @ts-expect-error: the alias of Express 4 has no types, and those of Express 5 fit
+import untyped from 'express4'
 import { createStudio } from 'holdfast/admin'
 import { idempotent, sagaStep, toNodeHandler } from 'holdfast/http'
 import { createReplica, handlePeerRequest } from 'holdfast/replica'
@@ -13,7 +14,7 @@ import { until } from '#support/wait'
 import { silentLog } from '../../../src/index.ts'
 import { freshShop } from '../messages/shop.ts'
 
-const express4: typeof express = createRequire(import.meta.url)('express4')
+const express4: typeof express = untyped
 
 type Handler = (request: never, response: never, next: never) => Promise<unknown>
 

@@ -1,3 +1,4 @@
+import { randomUUID } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { holdfast } from 'holdfast'
 import pg from 'pg'
@@ -133,4 +134,27 @@ it('an erasure by key names the sagas whose start was refused, until they are er
   expect(await erase('--saga-key', 'ada')).toContain('mail: refused starts have no key')
   expect(await erase('--saga-id', id)).toContain(`erased saga ${id}`)
   expect(await erase('--saga-key', 'ada')).not.toContain('refused')
+})
+
+it('needs exactly the rights that the guide grants', async () => {
+  const guide = readFileSync(new URL('../../../../../docs/how-to/start-from-sql.md', import.meta.url), 'utf8')
+  const grants = guide.match(/^grant .*$/gm) ?? []
+  await using fresh = await freshHoldfast('postgres')
+  const role = `importer_${randomUUID().slice(0, 8)}`
+  // The transaction always rolls back, because roles belong to the whole server.
+  const startWith = (granted: readonly string[]) =>
+    fresh.hf
+      .transaction(async (tx) => {
+        await tx.execute(`create role ${role}`)
+        await tx.execute('revoke execute on all functions in schema holdfast from public')
+        for (const grant of granted) await tx.execute(grant.replace('importer', role))
+        await tx.execute(`set local role ${role}`)
+        await tx.query("select holdfast.holdfast_start('index', '{}')")
+        throw new Error('started')
+      })
+      .catch((error) => error.message)
+
+  expect(await startWith(grants)).toBe('started')
+  for (const missing of grants)
+    expect(await startWith(grants.filter((grant) => grant !== missing))).toContain('permission denied')
 })

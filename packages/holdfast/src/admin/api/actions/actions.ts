@@ -45,7 +45,7 @@ export async function planAction(
   actor: string,
 ): Promise<ActionPlan> {
   const targets = targetsOf(context, request, actor)
-  const { selection, count, sample, note, refused, warned } = await select(
+  const { selection, count, sample, note, refused, warned, sagaNames } = await select(
     targets,
     context.store,
     request,
@@ -53,7 +53,7 @@ export async function planAction(
   )
   const labels = await targets.labels?.(sample)
   return {
-    id: await openEntry(context.store, entryOf(request, actor), JSON.stringify(selection)),
+    id: await openEntry(context.store, entryOf(request, actor, sagaNames), JSON.stringify(selection)),
     action: request.action,
     count,
     sample: sample.map((id) => labels?.get(id) ?? id),
@@ -112,7 +112,7 @@ export async function runAction(
   const { store } = context
   if (!dryRun) refuseNesting('admin.run', store)
   const targets = targetsOf(context, request, actor)
-  const { selection, isCut, refused, warned } = await select(
+  const { selection, isCut, refused, warned, sagaNames } = await select(
     targets,
     store,
     request,
@@ -123,7 +123,7 @@ export async function runAction(
     !isCut ||
       `more than ${maxItems.toLocaleString('en')} items match, so nothing was changed; select fewer, for example with --older-than`,
   )
-  const id = dryRun ? undefined : await openEntry(store, entryOf(request, actor))
+  const id = dryRun ? undefined : await openEntry(store, entryOf(request, actor, sagaNames))
   const [ids, skipped]: [string[], ItemResult[]] = [[], refused.slice(0, SKIPPED_MAX)]
   for (let progress = START; ; ) {
     const batch = await nextBatch(targets, selection, progress)
@@ -144,7 +144,13 @@ export async function runAction(
 
 async function select(targets: Targets, store: Store, request: ActionRequest, max: number) {
   const { nowMs: asOfMs } = await exactReader(store)
-  const { items, note, refused = [], warnings = [] } = await targets.select({ limit: max + 1 }, asOfMs)
+  const {
+    items,
+    note,
+    refused = [],
+    warnings = [],
+    sagaNames = [],
+  } = await targets.select({ limit: max + 1 }, asOfMs)
   if (items.length + refused.length === 0) await requireKnownNames(store, request)
   const isOpen = items.length > max && targets.canContinue === true
   const isCut = items.length + refused.length > max && !isOpen
@@ -152,6 +158,7 @@ async function select(targets: Targets, store: Store, request: ActionRequest, ma
     selection: { request, asOfMs, items: isOpen ? null : items.slice(0, max) } satisfies ActionSelection,
     isCut,
     refused,
+    sagaNames,
     warned: warnings.length > 0 && { warnings },
     count: capped(isCut ? Math.min(max, items.length) : items.length, max),
     sample: idsOf(items.slice(0, 10)),
@@ -242,7 +249,8 @@ function claimBatch(
   )
 }
 
-function entryOf(request: ActionRequest, actor: string): NewEntry {
+function entryOf(request: ActionRequest, actor: string, sagaNames: readonly string[]): NewEntry {
+  const value = 'payload' in request ? request.payload : 'result' in request ? request.result : undefined
   return {
     actor,
     action: request.action,
@@ -253,8 +261,9 @@ function entryOf(request: ActionRequest, actor: string): NewEntry {
       ...('from' in request && { from: request.from }),
       ...('step' in request && { step: request.step }),
       ...('acceptRepeats' in request && { acceptRepeats: request.acceptRepeats }),
+      ...(value !== undefined && { sagaNames }),
     },
-    value: 'payload' in request ? request.payload : 'result' in request ? request.result : undefined,
+    value,
   }
 }
 

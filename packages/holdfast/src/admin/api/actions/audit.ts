@@ -14,7 +14,7 @@ import type { Expiry } from '../../../primitives/worker/expiry.ts'
 import { sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import { encodeSagaValue } from '../../../workflows/saga/journal/value.ts'
-import type { AuditEntry, ItemResult, Page, Totals } from '../model.ts'
+import type { AuditEntry, Content, ItemResult, Page, Totals } from '../model.ts'
 import { limited, toContent } from '../paging/content.ts'
 import type { BoundedReader } from '../paging/reader.ts'
 import { type PageRequest, type PositionedRow, readPage } from '../paging/scan.ts'
@@ -163,17 +163,35 @@ export async function listAudit(reader: BoundedReader, request: PageRequest): Pr
     atMs: Number(row.at_ms),
     actor: row.actor,
     action: row.action_name,
-    filter: row.target,
-    value:
-      row.sent === null
-        ? null
-        : toContent(reader, row.sent, {
-            kind: row.action_name === 'sagas.skip' ? 'result' : 'signal',
-            name: row.action_name,
-          }),
+    filter: withoutSearchText(reader, row.target),
+    value: row.sent === null ? null : sentContent(reader, row.sent, row),
     totals: JSON.parse(row.totals),
     results: JSON.parse(row.results),
     isDone: row.state === 'done',
   }))
   return { ...page, items }
+}
+
+/** Redacts the value under the name of each saga that received it. If one name hides it, it is hidden. */
+function sentContent(
+  reader: BoundedReader,
+  sent: string,
+  row: Record<'action_name' | 'target', string>,
+): Content {
+  const kind = row.action_name === 'sagas.skip' ? 'result' : 'signal'
+  if (reader.redact === undefined) return toContent(reader, sent, { kind, name: '' })
+  // The names are missing if no saga has matched, or if the filter is too long to show.
+  const { sagaNames = [] } = JSON.parse(row.target) as { sagaNames?: string[] }
+  let content: Content =
+    sagaNames.length === 0 ? { text: null, withheld: 'redacted' } : { text: sent, withheld: null }
+  for (const name of sagaNames)
+    if (content.text !== null) content = toContent(reader, content.text, { kind, name })
+  return content
+}
+
+/** An operator may have searched for a value that `redact` hides. A search has no name to ask `redact` about. */
+function withoutSearchText({ redact }: BoundedReader, target: string): string {
+  if (redact === undefined) return target
+  const filter = JSON.parse(target) as { search?: string }
+  return filter.search === undefined ? target : JSON.stringify({ ...filter, search: '(hidden)' })
 }

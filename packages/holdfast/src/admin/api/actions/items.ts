@@ -19,6 +19,8 @@ export interface Selected {
   /** The matching items that the action would refuse. They are not among `items`. */
   readonly refused?: readonly ItemResult[]
   readonly warnings?: readonly string[]
+  /** The names of the selected sagas, under which `redact` sees the value that the action sends them. */
+  readonly sagaNames?: readonly string[]
 }
 
 export interface Targets {

@@ -149,6 +149,7 @@ export const STATES_OF_ACTION: Readonly<Record<SagaAction, readonly SagaState[]>
 type SagaRequest = Extract<ActionRequest, { action: SagaAction }>
 
 interface SeenSaga extends PositionedRow {
+  readonly name: string
   readonly incarnation: unknown
   readonly retry_id: unknown
   readonly failing_on: string | null
@@ -167,7 +168,7 @@ function sagas(context: Context, request: SagaRequest): Targets {
         when ended_at_ms is null then (select min(c.position || '/' || c.stage) from ${store.table('saga_call')} as c
           where c.incarnation = s.incarnation and c.attempts > 0) end`
     : sql`null`
-  const columns = sql`incarnation, retry_id, ${failingOn} as failing_on`
+  const columns = sql`name, incarnation, retry_id, ${failingOn} as failing_on`
   const seenOf = ({ incarnation, retry_id, failing_on }: SeenSaga) =>
     `${retry_id ?? incarnation}${failing_on === null ? '' : createHash('sha1').update(failing_on).digest('base64url')}`
   const applies = allOf(condition, isPurge && sql`not ${hasAncestor(store, sql`s`, sql`1 = 1`)}`)
@@ -183,9 +184,10 @@ function sagas(context: Context, request: SagaRequest): Targets {
     async select(page) {
       const { rows, note } = await selectRows<SeenSaga>(context, scan, columns, page)
       const items = rows.map((row): Item => [row.id, seenOf(row)])
+      const sagaNames = [...new Set(rows.map((row) => row.name))]
       if (request.action === 'sagas.signal')
-        return { ...(await previewSignal(store, request.name, items)), note }
-      return { ...(decided ? await previewSagas(store, decided, items) : { items }), note }
+        return { ...(await previewSignal(store, request.name, items)), note, sagaNames }
+      return { ...(decided ? await previewSagas(store, decided, items) : { items }), note, sagaNames }
     },
     async change(items) {
       const seen = new Map(items)

@@ -1,0 +1,16 @@
+/** What a server's own error proves about a COMMIT, or about a statement that commits by itself. */
+
+/**
+ * True if the server has run out of disk space, memory or another resource, and has kept the session. It has then rolled back:
+ * once a commit is in its log, PostgreSQL can only report a failure by ending the session. A server in another language
+ * translates the severity, and its outcome stays unknown.
+ */
+export function hasRolledBack(driverError: unknown): boolean {
+  const { code, severity } = Object(driverError)
+  return severity === 'ERROR' && typeof code === 'string' && code.startsWith('53')
+}
+
+/** True if the server has sent this error. Otherwise it comes from the driver or the socket. */
+export function isFromServer(driverError: unknown): boolean {
+  return Object(driverError).severity !== undefined
+}
