@@ -9,6 +9,7 @@ import logging
 from dataclasses import dataclass
 
 from ._driver_errors import RULES, causes_of, code_of, sqlstate_of
+from ._error_text import error_text
 from .errors import (
     HandlerMissingError,
     HoldfastError,
@@ -48,11 +49,13 @@ class Outcomes:
             return error
         # The caller retries forever after this answer, so use it only for temporary errors.
         if self._is_outage(error, evidence):
-            _log.warning("a call found its database busy or unavailable, and will be retried", exc_info=error)
+            _log.warning(
+                "a call found its database busy or unavailable, and will be retried\n%s", error_text(error)
+            )
             return UnavailableError(
                 "the database is busy or unavailable", code="STEP_BUSY", outcome="unknown"
             )
-        _log.error("a step or an event handler failed", exc_info=error)
+        _log.error("a step or an event handler failed\n%s", error_text(error))
         # The call's record may have committed with a part of its writes, so a retry would report a success.
         if isinstance(error, TransactionStateError) and error.outcome == "unknown":
             return error_of("TRANSACTION_ENDED", error.message, "unknown")

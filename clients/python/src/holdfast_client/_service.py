@@ -27,6 +27,7 @@ from ._connect import database_of
 from ._coroutines import enter, finish, settle, sleep
 from ._database import Database
 from ._driver_errors import code_of, is_retriable, store_error
+from ._error_text import error_text
 from ._inbox import Event, handle, prune_handled
 from ._loan import Loan
 from ._migrate import begin_write
@@ -342,8 +343,8 @@ class BaseService(Generic[Db, R]):
                 >= 1_000
             ):
                 self._prune_at = 0.0
-        except Exception:
-            _log.warning("could not delete old records", exc_info=True)
+        except Exception as error:
+            _log.warning("could not delete old records\n%s", error_text(error))
 
 
 class _Lease:
