@@ -102,13 +102,15 @@ class Life {
     const { nodes, steps } = makeOperatedProgram(this.#seed, world.both !== undefined)
     down.set(id, this.#pick(steps)?.name)
     const limit = random() < 0.2 && { timeoutMs: 1 + Math.floor(random() * 300) }
-    // Each signal is sent once, so a saga that loses one does not end.
+    // Each signal is accepted once, so a saga that loses one does not end. An overdue saga refuses signals.
+    const unsent = new Set(nodes.filter(({ kind }) => kind === 'receive').map(({ name }) => name))
     const handle = await web.transaction(async (tx) => {
       const started = await program.start(tx, this.#seed, { id, ...limit })
-      for (const { kind, name } of nodes) if (kind === 'receive') await started.signal(tx, name, 1)
+      for (const name of unsent) if (await started.signal(tx, name, 1)) unsent.delete(name)
       return started
     })
     for (let round = 0; ; round++) {
+      for (const name of unsent) if (await handle.signal(name, 1)) unsent.delete(name)
       if (random() < 0.15) {
         await sleep(random() * 300)
         const isAccepted = await handle.cancel()
