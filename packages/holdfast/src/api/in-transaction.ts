@@ -1,6 +1,7 @@
-import { type CallOptions, callIn } from '../store/orm/call-in.ts'
+import { type CallOptions, callIn, isHoldfast, stepsIn } from '../store/orm/call-in.ts'
 import type { AnyTransaction, Transaction } from '../store/store.ts'
 import { runSteps, type Steps } from '../store/transaction/steps.ts'
+import { reportToAttempt } from '../workflows/saga/attempts/application-function.ts'
 import { type AnyHoldfast, internalsOf } from './internals.ts'
 
 type Options = Pick<CallOptions, 'hasCallback' | 'mayLackTables' | 'mayRunAlone'>
@@ -16,7 +17,19 @@ export function inTransactionOf<T>(
   body: (open: Transaction) => T | Promise<T>,
   options?: Options,
 ): Promise<T> {
-  return callIn(tx as AnyTransaction, { subject, store: internalsOf(subject, hf).store, ...options }, body)
+  const { store } = internalsOf(subject, hf)
+  const called = callIn(tx as AnyTransaction, { subject, store, ...options }, body)
+  return isHoldfast(tx) ? reportToAttempt(store, called) : called
+}
+
+/** Runs `steps` in `tx`. If `tx` is `hf`, they commit by themselves, and a running attempt is told if that fails. */
+export function stepsInOrAlone<T>(
+  tx: unknown,
+  options: CallOptions & { readonly mayRunAlone: true },
+  steps: (open: Transaction) => Steps<T>,
+): Promise<T> {
+  const called = stepsIn(tx as AnyTransaction, options, steps)
+  return isHoldfast(tx) ? reportToAttempt(options.store, called) : called
 }
 
 /** Like `inTransactionOf`, but `steps` is a generator, so it can also run in a synchronous SQLite transaction. */

@@ -15,6 +15,7 @@ import {
 import { checkAlone, isHoldfast, splitTx } from '../store/orm/call-in.ts'
 import type { RowOf, RowOptions, RowSchema } from '../store/row-schema.ts'
 import type { LockRowsOptions, Where } from '../store/store.ts'
+import { reportToAttempt } from '../workflows/saga/attempts/application-function.ts'
 import type { Holdfast } from './holdfast.ts'
 import { inTransactionOf, stepsOf } from './in-transaction.ts'
 import { type AnyHoldfast, internalsOf } from './internals.ts'
@@ -181,5 +182,5 @@ export function mergeVersioned(hf: AnyHoldfast, ...given: unknown[]): Promise<Ve
       hasCallback: true,
     })
   checkAlone(subject, store, tx)
-  return mergeIn(store, ...rest)
+  return reportToAttempt(store, mergeIn(store, ...rest))
 }

@@ -35,6 +35,7 @@ import {
   startSteps,
   startTogether,
 } from '../workflows/saga/start.ts'
+import { stepsInOrAlone } from './in-transaction.ts'
 import type { AnyHoldfast, Internals, WorkDefinition } from './internals.ts'
 import { INTERNALS, WORK } from './internals.ts'
 
@@ -315,7 +316,7 @@ export function createDefinition<Tx, Input, Output, Options, Signals extends Sig
     )
   }
   const inTransaction = <T>(call: string, tx: unknown, steps: (open: Transaction) => Steps<T>) =>
-    stepsIn(tx as AnyTransaction, { subject: call, store, mayRunAlone: true }, steps)
+    stepsInOrAlone(tx, { subject: call, store, mayRunAlone: true }, steps)
   const prepareItems = (items: unknown) => prepareMany(store, saga, items, resolveStart)
   return {
     [WORK]: { owner, saga },

@@ -34,12 +34,13 @@ import { EVENT_RETENTION_MS } from '../messaging/queue/retention.ts'
 import { writeIdempotencyRecord } from '../primitives/idempotency/record.ts'
 import { IDEMPOTENCY_RECORD_KEY_MAX } from '../primitives/idempotency/record-key.ts'
 import { applicationTx, checkHasRun } from '../store/orm/application-tx.ts'
-import { isHoldfast, stepsIn } from '../store/orm/call-in.ts'
-import type { AnyTransaction, Transaction } from '../store/store.ts'
+import { isHoldfast } from '../store/orm/call-in.ts'
+import type { Transaction } from '../store/store.ts'
 import { runSteps } from '../store/transaction/steps.ts'
-import { refuseInAttempt, reportToAttempt } from '../workflows/saga/attempts/application-function.ts'
+import { refuseInAttempt } from '../workflows/saga/attempts/application-function.ts'
 import type { CommandTopic } from '../workflows/saga/definition.ts'
 import { type ClientRecord, handleRecord } from './handle-record.ts'
+import { stepsInOrAlone } from './in-transaction.ts'
 import {
   type AnyHoldfast,
   type DefinedConsumer,
@@ -349,7 +350,12 @@ export function defineTopic<Tx, E extends Events>(
     }
   }
 
-  const publishCall = { subject: 'topic.publish', store: owner.store, queues: true, mayRunAlone: true }
+  const publishCall = {
+    subject: 'topic.publish',
+    store: owner.store,
+    queues: true,
+    mayRunAlone: true,
+  } as const
 
   function* publish(tx: Transaction, type: string, data: unknown, options: PublishOptions | undefined) {
     const message = yield* format.toMessage(
@@ -369,24 +375,18 @@ export function defineTopic<Tx, E extends Events>(
     },
     name: topic,
 
-    publish(tx, type, data, options) {
-      const published = stepsIn(tx as AnyTransaction, publishCall, (open) => {
+    publish: (tx, type, data, options) =>
+      stepsInOrAlone(tx, publishCall, (open) => {
         if (isHoldfast(tx) && options?.id === undefined) refuseInAttempt('topic.publish', owner.store)
         return publish(open, type, data, options)
-      })
-      return isHoldfast(tx) ? reportToAttempt(owner.store, published) : published
-    },
+      }),
 
     cancel: (tx, id) =>
-      stepsIn(
-        tx as AnyTransaction,
-        { subject: 'topic.cancel', store: owner.store, mayRunAlone: true },
-        (open) => {
-          checkArguments('topic.cancel', isName('id', id))
-          noteCancelled(open, topic, id)
-          return outbox.cancelSteps(open, topic, id)
-        },
-      ),
+      stepsInOrAlone(tx, { subject: 'topic.cancel', store: owner.store, mayRunAlone: true }, (open) => {
+        checkArguments('topic.cancel', isName('id', id))
+        noteCancelled(open, topic, id)
+        return outbox.cancelSteps(open, topic, id)
+      }),
 
     consumer(name, given, options) {
       checkArguments('topic.consumer', isObject('handlers', given))

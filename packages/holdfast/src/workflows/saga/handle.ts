@@ -8,6 +8,7 @@ import type { SchemaInput } from '../../core/validation/standard-schema.ts'
 import { callIn, checkAlone, type HasStore, isHoldfast, splitTx } from '../../store/orm/call-in.ts'
 import { sql } from '../../store/sql/sql.ts'
 import type { AnyTransaction, Store, Transaction } from '../../store/store.ts'
+import { reportToAttempt } from './attempts/application-function.ts'
 import { checkSignal } from './declared-signals.ts'
 import type { SignalSchemas } from './definition.ts'
 import { currentState } from './journal/current-state.ts'
@@ -146,7 +147,10 @@ export function sagaHandle<Output>(
     async function inNewTransaction(hf: HasStore): Promise<boolean> {
       const work = prepare()
       checkAlone(subject, store, hf)
-      return store.transaction((tx) => apply(tx, work), { isolation: 'read-committed' })
+      return reportToAttempt(
+        store,
+        store.transaction((tx) => apply(tx, work), { isolation: 'read-committed' }),
+      )
     }
     return isHoldfast(given) ? inNewTransaction(given) : callIn(given, { subject, store }, apply)
   }

@@ -1,11 +1,12 @@
 /** How the attempts of a job end. interruptions.fault.test.ts has the causes that abort them. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type JobContext, sql } from 'holdfast'
+import { type JobContext, type Sql, sql } from 'holdfast'
 import { createAdmin } from 'holdfast/admin'
 import { describe, expect, it } from 'vitest'
 import { inThisRun, storeKinds } from '#support/stores'
 import { until } from '#support/wait'
 import { deferred } from '../../../src/core/time/deferred.ts'
+import { INTERNALS } from '../../../src/core/validation/private-keys.ts'
 import { freshShop, record } from '../messages/shop.ts'
 import { loggedShop, refuse, retry } from './shop.ts'
 
@@ -341,4 +342,27 @@ describe('a connection that breaks inside a transaction', () => {
     expect(await payout(2, 'goes on')).toEqual(['completed', 2, 1]))
   it('costs none if the job has repeated the transaction', async () =>
     expect(await payout(1, 'tries again')).toEqual(['completed', 1, 1]))
+})
+
+it.for([
+  ['signal', 'saga_signal'],
+  ['schedule', 'saga_schedule'],
+] as const)('runs a job again that has caught an outage in a %s with hf', async ([call, name]) => {
+  const { hf } = await freshShop('postgres')
+  const table = hf[INTERNALS].store.table(name)
+  const run = (statement: Sql) => hf.transaction((tx) => tx.query(statement))
+  await run(sql`create function away() returns trigger language plpgsql
+    as 'begin perform pg_terminate_backend(pg_backend_pid()); return new; end'`)
+  await run(sql`create trigger away before insert on ${table} for each row execute function away()`)
+  const approval = await hf.saga('approval', (s) => s.receive('approved')).start(hf, undefined)
+  const report = hf.job('report', () => {})
+  const calls = {
+    signal: () => approval.signal('approved', true, { id: 'a' }),
+    schedule: () => report.schedule(hf, undefined, { id: 'a', cron: '@yearly' }),
+  }
+  const work = async () => void (await calls[call]().catch(() => run(sql`drop trigger away on ${table}`)))
+  const job = hf.job('approve', work, { retry: retry(2) })
+  await job.start(hf, undefined)
+  await hf.worker([job]).drain()
+  expect(await run(sql`select from ${table}`)).toHaveLength(1)
 })
