@@ -37,14 +37,14 @@ describe.each(inThisRun(storeKinds))('on %s', (kind) => {
       const notify = hf.job('notify', work, { retry: retry(2, delayMs) })
       await hf.worker([notify]).start()
       const job = await notify.start(hf, ['ada', 'bad', 'bob'])
-      const details = () => createAdmin(hf).saga(job.id)
-      await until(async () =>
-        delayMs > 1_000 ? (await job.state()) === 'retrying' : (await details())?.error,
-      )
+      const admin = createAdmin(hf)
+      const retryNow = { action: 'sagas.retry', filter: { ids: [job.id] } } as const
+      // An operator cannot retry a job that a worker still has in memory.
+      const isParked = async () => (await admin.run(retryNow, { ...ADA, dryRun: true })).ids.length > 0
+      await until(async () => (delayMs > 1_000 ? isParked() : (await admin.saga(job.id))?.error))
       failed.resolve()
       await until(async () => (await effects()).length === 2, { deadlineMs: 20_000 })
-      if (delayMs > 1_000)
-        await createAdmin(hf).run({ action: 'sagas.retry', filter: { ids: [job.id] } }, ADA)
+      if (delayMs > 1_000) await admin.run(retryNow, ADA)
       await expect(job.result()).rejects.toThrow('550')
       expect(mails).toEqual(['ada', 'bob'])
     })
