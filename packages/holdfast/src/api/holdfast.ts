@@ -298,6 +298,7 @@ export function assembleHoldfast<Tx>(
     ),
     onceRetentionMs: options.once.retentionMs,
     workers: new Set(),
+    startedWork: new Map(),
     closers: new Set(),
     requireBackground() {},
   }

@@ -34,6 +34,10 @@ export interface Internals extends Transport {
   readonly onceRetentionMs: number
   /** The functions that stop its running workers and servers. See `stopWorkers`. */
   readonly workers: Set<(limits?: StopLimits) => Promise<void>>
+  /** The definitions of the workers that were started and not stopped. */
+  readonly startedWork: Map<object, readonly DefinedWork[]>
+  /** Set by a host that runs definitions by itself. It throws if `worker` must not run them too. */
+  checkStart?: (worker: object, all: readonly DefinedWork[]) => void
   /** The resources that `close` ends after the workers, newest first. */
   readonly closers: Set<() => Promise<void>>
   /**

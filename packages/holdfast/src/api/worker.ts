@@ -1,6 +1,7 @@
 import { asBackgroundWork } from '../core/diagnostics/channels.ts'
 import { type Check, checkArguments, isList, show } from '../core/validation/arguments.ts'
 import { resolveOptions } from '../core/validation/option-schemas.ts'
+import { DEFINITIONS } from '../core/validation/private-keys.ts'
 import { resolveDrainTimeoutMs, type StopLimits } from '../primitives/worker/drain.ts'
 import type { GroupHealth } from '../primitives/worker/group.ts'
 import { closeBrokersLast } from './brokers.ts'
@@ -93,16 +94,22 @@ export function createWorker(
     resolveDrainTimeoutMs('worker.stop', limits, 0)
     const stopping = run
     await stopping?.stop(limits)
-    if (run === stopping) owner.workers.delete(stop)
+    if (run !== stopping) return
+    owner.workers.delete(stop)
+    owner.startedWork.delete(worker)
   }
 
-  return {
+  const worker: Worker & { readonly [DEFINITIONS]: readonly DefinedWork[] } = {
     [INTERNALS]: owner,
+    [DEFINITIONS]: all,
     async start() {
+      owner.checkStart?.(worker, all)
       if (run?.isDrain && run.stopped === undefined) await drained
       const current = run === undefined || run.stopped !== undefined ? await begin(false) : run
+      owner.startedWork.set(worker, all)
       await current.ready().catch(async (error: unknown) => {
         await current.stop()
+        owner.startedWork.delete(worker)
         throw error
       })
     },
@@ -132,6 +139,7 @@ export function createWorker(
         parts: {},
       },
   }
+  return worker
 }
 
 function checkDefinitions(owner: Internals, definitions: readonly WorkDefinition[]): DefinedWork[] {
@@ -158,7 +166,7 @@ function checkDefinitions(owner: Internals, definitions: readonly WorkDefinition
   return all
 }
 
-function nameOf({ unsubscribed, consumer = unsubscribed, saga, schedule, part }: DefinedWork): string {
+export function nameOf({ unsubscribed, consumer = unsubscribed, saga, schedule, part }: DefinedWork): string {
   if (schedule !== undefined) return `schedule "${schedule.name}"`
   if (consumer !== undefined) return `consumer "${consumer.name}" of "${consumer.topic}"`
   return saga === undefined ? `"${part?.name}"` : `${saga.kind} "${saga.name}"`

@@ -3,3 +3,4 @@
 export const INTERNALS: unique symbol = Symbol.for('holdfast.internals')
 export const WORK: unique symbol = Symbol.for('holdfast.work')
 export const SHARDS: unique symbol = Symbol.for('holdfast.shards')
+export const DEFINITIONS: unique symbol = Symbol.for('holdfast.definitions')

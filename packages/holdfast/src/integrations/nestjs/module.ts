@@ -17,14 +17,7 @@ import type { DynamicModule, FactoryProvider, ModuleMetadata } from '@nestjs/com
 import { ModulesContainer } from '@nestjs/core'
 import * as v from 'valibot'
 import type { Holdfast } from '../../api/holdfast.ts'
-import {
-  type AnyHoldfast,
-  INTERNALS,
-  internalsOf,
-  stopWorkers,
-  WORK,
-  type WorkDefinition,
-} from '../../api/internals.ts'
+import { type AnyHoldfast, INTERNALS, internalsOf, stopWorkers, WORK } from '../../api/internals.ts'
 import type { Worker } from '../../api/worker.ts'
 import type { WorkerOptions } from '../../api/worker-options.ts'
 import { WorkerSchema } from '../../api/worker-options.ts'
@@ -40,6 +33,7 @@ import {
 import { DRAIN_TIMEOUT_MS } from '../../primitives/worker/drain.ts'
 import { HoldfastHealthIndicator } from './health-indicator.ts'
 import { HOLDFAST, HOLDFAST_WORKER } from './tokens.ts'
+import { combineWorkers, type ModuleWorkers } from './workers.ts'
 
 interface WorkerSettings {
   /** If false, this process only publishes and starts sagas, until you start the worker. Default true. */
@@ -87,7 +81,8 @@ const LIFECYCLE = Symbol('HoldfastLifecycle')
  * it once.
  *
  * The worker runs every consumer, saga, schedule and leader that is a provider, or a field of a singleton
- * provider or controller. It cannot see `#private` fields.
+ * provider or controller. It cannot see `#private` fields. A worker in such a field keeps its definitions
+ * and its limits, and the module starts and stops it with its own.
  *
  * @example
  * ```ts
@@ -149,9 +144,9 @@ function createLifecycle(
   for (const module of own) module.distance = -1
 
   // Providers can inject the worker before their own fields exist, so it is created on first use.
-  let created: Worker | undefined
-  const real = (): Worker => {
-    created ??= hf.worker(definitionsIn(modules), options)
+  let created: ModuleWorkers | undefined
+  const real = (): ModuleWorkers => {
+    created ??= combineWorkers(hf, objectsIn(modules), options)
     return created
   }
   const worker: Worker = {
@@ -164,8 +159,10 @@ function createLifecycle(
   return {
     worker,
     onModuleInit(): void {
-      real()
-      if (autostart) internals.requireBackground('HoldfastModule')
+      const workers = real()
+      if (!autostart) return
+      internals.requireBackground('HoldfastModule')
+      workers.refuseOthers()
     },
     onApplicationBootstrap(): void {
       if (!autostart) return
@@ -176,8 +173,8 @@ function createLifecycle(
   }
 }
 
-/** Finds the definitions that are providers, or properties of providers and controllers, also inside collections. */
-function definitionsIn(modules: ModulesContainer): WorkDefinition[] {
+/** Finds the objects that are providers, or properties of providers and controllers, also inside collections. */
+function objectsIn(modules: ModulesContainer): object[] {
   const instances = [...modules.values()]
     .flatMap(({ providers, controllers }) => [...providers.values(), ...controllers.values()])
     .map(({ instance }): unknown => instance)
@@ -186,7 +183,7 @@ function definitionsIn(modules: ModulesContainer): WorkDefinition[] {
   // The loop also visits the members that it adds, and each of them once.
   for (const candidate of candidates)
     for (const member of membersOf(candidate)) if (isObjectLike(member)) candidates.add(member)
-  return [...candidates].filter((one): one is WorkDefinition => Object.hasOwn(one, WORK))
+  return [...candidates]
 }
 
 function isObjectLike(value: unknown): value is object {

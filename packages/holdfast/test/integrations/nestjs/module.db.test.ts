@@ -1,5 +1,6 @@
 /** These tests use factories instead of decorators. examples/apps/nestjs-prisma covers the `@` syntax. */
 import { AsyncLocalStorage } from 'node:async_hooks'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { type DynamicModule, Logger, type Provider } from '@nestjs/common'
 import { NestFactory } from '@nestjs/core'
 import { type Holdfast, silentLog, type Worker } from 'holdfast'
@@ -85,6 +86,51 @@ it('runs each definition once, whether it is a field or a provider, and calls no
   await publish(1)
   await expect.poll(invoices).toEqual([-1, 1])
 })
+
+it.each([true, false])('leaves jobs to the worker in a field, with autostart %s', async (autostart) => {
+  let [running, most, done] = [0, 0, 0]
+  async function convert(): Promise<void> {
+    most = Math.max(most, ++running)
+    await sleep(20)
+    running--
+    done++
+  }
+  const mediaOf = (hf: Hf) => {
+    const [video, audio] = [hf.job('video', convert), hf.job('audio', convert)]
+    const upload = hf.job('upload', (_: undefined, { transaction }) =>
+      transaction('split', async (tx) => {
+        for (const job of [video, audio]) await job.startMany(tx, Array(10).fill({ input: undefined }))
+      }),
+    )
+    return { upload, video, audio, worker: hf.worker([video, audio], { sagas: { concurrency: 2 } }) }
+  }
+  const { app, hf } = await start([provider('media', mediaOf)], { autostart })
+  const media = app.get<ReturnType<typeof mediaOf>>('media')
+  const worker = app.get<Worker>(HOLDFAST_WORKER)
+  await media.upload.start(hf, undefined)
+  if (autostart) await expect.poll(() => done).toBe(20)
+  else await worker.drain()
+  expect([done, most <= 2]).toEqual([20, true])
+  if (!autostart) return
+  await expect.poll(() => worker.health().state).toBe('working')
+  await media.worker.stop()
+  expect(worker.health().state).toBe('stopped')
+})
+
+it.each(['constructor', 'onApplicationBootstrap'])(
+  'refuses a hidden worker that starts in %s',
+  async (place) => {
+    const hidden = provider('hidden', (hf) => {
+      const video = hf.job('video', () => {})
+      const begin = () => hf.worker([video], { sagas: { concurrency: 2 } }).start()
+      onTestFinished(() => hf.close())
+      return place === 'constructor'
+        ? begin().then(() => ({ video }))
+        : { video, onApplicationBootstrap: begin }
+    })
+    await expect(start([hidden])).rejects.toThrow(/job "video".*field/)
+  },
+)
 
 it('refuses to start with two consumers of one name, a second import, an unknown option or no pool', async () => {
   const { hf, pool } = await open()
