@@ -2,6 +2,7 @@ import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import * as v from 'valibot'
 import { HoldfastError } from '../core/errors/errors.ts'
+import { requireTestedVersion } from '../core/tested-versions.ts'
 import { checkArguments } from '../core/validation/arguments.ts'
 import { count, durationMs, type EntriesOf, oneOf } from '../core/validation/option-schemas.ts'
 import type { PgPoolLike } from '../store/postgres/postgres-client.ts'
@@ -56,6 +57,7 @@ export function holdfast(
     const open = () => new Database((url as string).slice('sqlite:'.length))
     return assembleHoldfast(new SqliteEngine({ open, synchronous, busyTimeoutMs }), rest)
   }
+  requireTestedVersion('pg')
   const { Pool } = load<{ Pool: new (options: object) => OwnPool }>('pg', 'PostgreSQL needs the package pg')
   const pool = new Pool({ connectionString: url, max: maxConnections, allowExitOnIdle: true })
   pool.on?.('error', () => {}) // the pool discards an idle connection that breaks

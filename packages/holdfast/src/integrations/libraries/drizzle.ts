@@ -7,7 +7,7 @@ import { borrowedClients } from '../../store/engine/borrowed-client.ts'
 import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 import { isBranchEnd } from '../../store/orm/branch-end.ts'
 import { disconnectPg, isSyncSqlite, ofDriver, type PgClient } from '../../store/orm/drivers.ts'
-import { type Method, membersOf, unsupported } from '../../store/orm/members.ts'
+import { type Method, membersOf, requireTested, unsupported } from '../../store/orm/members.ts'
 import type { PgPoolLike } from '../../store/postgres/postgres-client.ts'
 import { controlOf, endsTransaction } from '../../store/sql/control.ts'
 import { findInCallbacks } from './callback-transactions.ts'
@@ -47,7 +47,7 @@ interface Session {
  *
  * `tx` is the `tx` of `db.transaction`. On postgres.js, workers and locks need the option `pool`.
  *
- * @throws UNSUPPORTED for another driver
+ * @throws UNSUPPORTED for another driver, or an untested version
  * @example
  * ```ts
  * import { drizzle } from 'drizzle-orm/node-postgres'
@@ -57,6 +57,7 @@ interface Session {
  * ```
  */
 export function holdfast<Tx>(db: Drizzle<Tx>, options?: AdapterOptions<NoInfer<Tx>>): Holdfast<Tx> {
+  requireTested('Drizzle')
   const { transaction, select, rollback } = Object(db)
   checkArguments(
     'holdfast',

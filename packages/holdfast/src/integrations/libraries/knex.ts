@@ -3,6 +3,7 @@ import type { AdapterOptions } from '../../api/adapter/adapter.ts'
 import { connect, poolWithSize } from '../../api/adapter/from-adapter.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
+import { requireTested } from '../../store/orm/members.ts'
 import { databaseOfKnex, ofKnex, queryKnex } from './knex-transaction.ts'
 import { isNew, isWrite, noteWrite } from './outside-writes.ts'
 
@@ -11,7 +12,7 @@ import { isNew, isWrite, noteWrite } from './outside-writes.ts'
  *
  * `tx` is a `Knex.Transaction`. On PostgreSQL, workers and locks need the option `pool`.
  *
- * @throws UNSUPPORTED for another driver
+ * @throws UNSUPPORTED for another driver, or an untested version
  * @example
  * ```ts
  * import knex from 'knex'
@@ -21,6 +22,7 @@ import { isNew, isWrite, noteWrite } from './outside-writes.ts'
  * ```
  */
 export function holdfast(knex: Knex, options?: AdapterOptions<Knex.Transaction>): Holdfast<Knex.Transaction> {
+  requireTested('Knex')
   checkArguments(
     'holdfast',
     (typeof knex?.client?.acquireConnection === 'function' && !knex.isTransaction) ||

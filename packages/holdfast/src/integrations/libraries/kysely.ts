@@ -2,6 +2,7 @@ import type { AdapterOptions } from '../../api/adapter/adapter.ts'
 import { connect } from '../../api/adapter/from-adapter.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
+import { requireTested } from '../../store/orm/members.ts'
 import { hiddenClient, withHiddenClient } from './hidden-client.ts'
 import {
   databaseOfKysely,
@@ -25,7 +26,7 @@ const hf = holdfast(db, { pool })`
  *
  * `tx` is a `Transaction` with your plugins. On PostgreSQL, workers and locks need the option `pool`.
  *
- * @throws UNSUPPORTED for another database
+ * @throws UNSUPPORTED for another database, or an untested version
  * @example
  * ```ts
  * import { Kysely, PostgresDialect } from 'kysely'
@@ -36,6 +37,7 @@ const hf = holdfast(db, { pool })`
  * ```
  */
 export function holdfast<Tx>(db: Kysely<Tx>, options?: AdapterOptions<NoInfer<Tx>>): Holdfast<Tx> {
+  requireTested('Kysely')
   const { transaction, selectFrom, isTransaction } = Object(db)
   checkArguments(
     'holdfast',

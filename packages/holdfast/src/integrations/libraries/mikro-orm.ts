@@ -3,7 +3,7 @@ import { connect, poolWithSize } from '../../api/adapter/from-adapter.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { noTransaction } from '../../store/orm/link.ts'
-import { membersOf, unsupported } from '../../store/orm/members.ts'
+import { membersOf, requireTested, unsupported } from '../../store/orm/members.ts'
 import { isPgPool, releaseLostConnections } from './drivers.ts'
 import { hiddenClient, withHiddenClient } from './hidden-client.ts'
 import { type KnexTransaction, ofKnex, queryKnex } from './knex-transaction.ts'
@@ -35,7 +35,7 @@ interface PoolOptions {
  * `tx` is a forked `EntityManager`, which Holdfast flushes after each callback. Call `tx.flush()` yourself if
  * the result needs generated ids. On PostgreSQL, workers and locks need the option `pool`.
  *
- * @throws UNSUPPORTED for another database
+ * @throws UNSUPPORTED for another database, or an untested version
  * @example
  * ```ts
  * const hf = holdfast(orm, { pool })
@@ -46,6 +46,7 @@ export function holdfast<Em extends { transactional: unknown }>(
   orm: { readonly em: Em },
   options?: AdapterOptions<NoInfer<Em>>,
 ): Holdfast<Em> {
+  requireTested('MikroORM')
   checkArguments(
     'holdfast',
     typeof orm?.em?.transactional === 'function' || 'the first argument must be a MikroORM',

@@ -6,6 +6,7 @@ import { checkArguments } from '../../core/validation/arguments.ts'
 import { borrowedClients } from '../../store/engine/borrowed-client.ts'
 import { sharedByCopies } from '../../store/engine/shared-by-copies.ts'
 import { disconnectPg, ofDriver } from '../../store/orm/drivers.ts'
+import { requireTested } from '../../store/orm/members.ts'
 import type { PgPoolLike } from '../../store/postgres/postgres-client.ts'
 import { guardPg } from './drivers.ts'
 import { isWrite, watchWrites } from './outside-writes.ts'
@@ -31,6 +32,7 @@ export function holdfast(
   pool: Pool,
   options?: Omit<AdapterOptions<PoolClient>, 'pool'>,
 ): Holdfast<PoolClient> {
+  requireTested('pg')
   checkArguments(
     'holdfast',
     isPool(pool) || 'the first argument must be a pg.Pool (a pg.Client is one connection)',

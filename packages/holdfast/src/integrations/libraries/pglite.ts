@@ -3,6 +3,7 @@ import { connect } from '../../api/adapter/from-adapter.ts'
 import { sendThrough } from '../../api/adapter/library-session.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments, hasMethods } from '../../core/validation/arguments.ts'
+import { requireTested } from '../../store/orm/members.ts'
 import { findInCallbacks } from './callback-transactions.ts'
 import { queryPglite, revokePglite } from './drivers.ts'
 import { watchWrites } from './outside-writes.ts'
@@ -31,6 +32,7 @@ export function holdfast<Tx>(
   db: Pglite<Tx>,
   options?: Omit<AdapterOptions<NoInfer<Tx>>, 'pool'>,
 ): Holdfast<Tx> {
+  requireTested('PGlite')
   checkArguments('holdfast', hasMethods('the first argument', db, 'a PGlite', 'transaction', 'exec', 'sql'))
   const name = 'PGlite'
   const driver = { database: 'pglite', query: queryPglite } as const

@@ -4,6 +4,7 @@ import { connect } from '../../api/adapter/from-adapter.ts'
 import { sendThrough } from '../../api/adapter/library-session.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
+import { requireTested } from '../../store/orm/members.ts'
 import { findInCallbacks } from './callback-transactions.ts'
 import {
   endBranchOfPostgresJs,
@@ -30,6 +31,7 @@ export function holdfast<Types extends Record<string, unknown>>(
   sql: Sql<Types>,
   options?: AdapterOptions<TransactionSql<NoInfer<Types>>>,
 ): Holdfast<TransactionSql<Types>> {
+  requireTested('postgres.js')
   checkArguments(
     'holdfast',
     (typeof sql?.begin === 'function' && typeof sql.end === 'function') ||

@@ -3,7 +3,7 @@ import { connect, poolWithSize } from '../../api/adapter/from-adapter.ts'
 import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import type { SizedPool } from '../../store/engine/engine.ts'
-import { unsupported } from '../../store/orm/members.ts'
+import { requireTested, unsupported } from '../../store/orm/members.ts'
 import { releaseLostConnections } from './drivers.ts'
 import { hiddenClient, withHiddenClient } from './hidden-client.ts'
 import {
@@ -52,7 +52,7 @@ const hf = holdfast(prisma, { pool })`
  * `tx` is the `tx` of `prisma.$transaction`, with the time limit of Holdfast instead of five seconds. On
  * PostgreSQL, workers and locks need the option `pool`.
  *
- * @throws UNSUPPORTED for another database
+ * @throws UNSUPPORTED for another database, or an untested version
  * @example
  * ```ts
  * const hf = holdfast(prisma, { pool }) // the pool that you passed to PrismaPg
@@ -63,6 +63,7 @@ export function holdfast<Client extends { $transaction: unknown; $queryRawUnsafe
   prisma: Client,
   options?: AdapterOptions<TransactionOf<NoInfer<Client>>>,
 ): Holdfast<TransactionOf<Client>> {
+  requireTested('Prisma')
   checkArguments(
     'holdfast',
     typeof Object(prisma).$connect === 'function' || 'the first argument must be a PrismaClient',

@@ -4,7 +4,7 @@ import type { Holdfast } from '../../api/holdfast.ts'
 import { checkArguments } from '../../core/validation/arguments.ts'
 import { ofDriver, type PgClient } from '../../store/orm/drivers.ts'
 import { type DetectedTransaction, noTransaction } from '../../store/orm/link.ts'
-import { membersOf, unsupported } from '../../store/orm/members.ts'
+import { membersOf, requireTested, unsupported } from '../../store/orm/members.ts'
 import { watch } from '../../store/orm/watch.ts'
 import { isNew, noteWrite } from './outside-writes.ts'
 
@@ -47,7 +47,7 @@ interface Transaction {
  * `tx` is a `Transaction`: pass it as the option `transaction` of each call. Workers and locks need the
  * option `pool`.
  *
- * @throws UNSUPPORTED for another database
+ * @throws UNSUPPORTED for another database, or an untested version
  * @example
  * ```ts
  * const hf = holdfast(sequelize, { pool })
@@ -55,6 +55,7 @@ interface Transaction {
  * ```
  */
 export function holdfast<Tx>(sequelize: Sequelize<Tx>, options?: AdapterOptions<NoInfer<Tx>>): Holdfast<Tx> {
+  requireTested('Sequelize')
   checkArguments(
     'holdfast',
     typeof sequelize?.getDialect === 'function' || 'the first argument must be a Sequelize',

@@ -8,7 +8,7 @@ import type { SendToDriver } from '../../store/engine/engine.ts'
 import { disconnectPg, ofDriver, pgClientOf, sendToSqlite } from '../../store/orm/drivers.ts'
 import { transactionEndedError } from '../../store/orm/gate.ts'
 import { type DetectedTransaction, noTransaction } from '../../store/orm/link.ts'
-import { type Method, membersOf, unsupported } from '../../store/orm/members.ts'
+import { type Method, membersOf, requireTested, unsupported } from '../../store/orm/members.ts'
 import { watch } from '../../store/orm/watch.ts'
 import type { PgPoolLike } from '../../store/postgres/postgres-client.ts'
 import { reopen } from './drivers.ts'
@@ -54,7 +54,7 @@ const WRITES = [
  *
  * `tx` is the `EntityManager` of a transaction. You can call this before `dataSource.initialize()`.
  *
- * @throws UNSUPPORTED for another driver
+ * @throws UNSUPPORTED for another driver, or an untested version
  * @example
  * ```ts
  * const hf = holdfast(dataSource)
@@ -65,6 +65,7 @@ export function holdfast(
   source: DataSource,
   options?: AdapterOptions<EntityManager>,
 ): Holdfast<EntityManager> {
+  requireTested('TypeORM')
   checkArguments(
     'holdfast',
     typeof source?.createQueryRunner === 'function' || 'the first argument must be a DataSource',

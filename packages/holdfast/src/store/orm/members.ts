@@ -4,22 +4,29 @@
  * recognized by the name of a class, because bundlers change those names.
  */
 import { HoldfastError } from '../../core/errors/errors.ts'
+import { describeTested, requireTestedVersion, type TestedPackage } from '../../core/tested-versions.ts'
 
-/** The package and the supported versions of each library. `peerDependencies` has the same ranges. */
-export const SUPPORTED = {
-  Drizzle: ['drizzle-orm', '>=0.36 <1 || ^1.0.0-0'],
-  Knex: ['knex', '^3.1'],
-  Kysely: ['kysely', '>=0.27 <0.30'],
-  MikroORM: ['@mikro-orm/core', '^6.4 || ^7'],
-  pg: ['pg', '>=8.11'],
-  PGlite: ['@electric-sql/pglite', '>=0.3 <0.7'],
-  'postgres.js': ['postgres', '^4'],
-  Prisma: ['@prisma/client', '^6.16 || ^7'],
-  Sequelize: ['sequelize', '^6.35'],
-  TypeORM: ['typeorm', '^0.3.22 || ^1'],
+const PACKAGES = {
+  Drizzle: 'drizzle-orm',
+  Knex: 'knex',
+  Kysely: 'kysely',
+  MikroORM: '@mikro-orm/core',
+  pg: 'pg',
+  PGlite: '@electric-sql/pglite',
+  'postgres.js': 'postgres',
+  Prisma: '@prisma/client',
+  Sequelize: 'sequelize',
+  TypeORM: 'typeorm',
 } as const
 
-export type LibraryName = keyof typeof SUPPORTED
+export type LibraryName = keyof typeof PACKAGES
+
+/** @throws UNSUPPORTED if Holdfast is not tested with the installed version of the library */
+export function requireTested(library: LibraryName): void {
+  const otherWay =
+    ', or use holdfast(url) and holdfast_start (see "An untested version" in docs/how-to/your-library.md)'
+  requireTestedVersion(PACKAGES[library], library === 'pg' ? '' : otherWay)
+}
 
 /** A library's method whose arguments Holdfast only passes on. */
 export type Method<Result = unknown> = (...given: unknown[]) => Result
@@ -43,8 +50,8 @@ export function unsupported(
   library: string,
   problem = 'it has another driver or database',
 ): HoldfastError<'UNSUPPORTED'> {
-  const [name, versions] = SUPPORTED[library as LibraryName] ?? []
-  const supported = name === undefined ? '' : `; the supported versions are ${name}@"${versions}"`
+  const name: TestedPackage | undefined = PACKAGES[library as LibraryName]
+  const supported = name === undefined ? '' : `; the supported versions are ${describeTested(name)}`
   return new HoldfastError('UNSUPPORTED', {
     reason: `cannot guard the transactions of this ${library}, because ${problem}${supported} (see docs/how-to/your-library.md)`,
   })

@@ -1,8 +1,6 @@
 /** A library that lacks a member of a guard is refused before any callback runs. */
-import { readFileSync } from 'node:fs'
 import { expect, it } from 'vitest'
 import type { Foreign } from '#support/foreign'
-import { SUPPORTED } from '../../../src/store/orm/members.ts'
 import { connect, freshPlace, type Setup, setups } from './setups.ts'
 
 /** Makes each result of `target[method]` lack `member`. */
@@ -50,12 +48,3 @@ it.each(setups.filter(({ name, driver }) => name in DAMAGES && driver !== 'sqlit
     })
   },
 )
-
-it('declares the supported versions as optional peer dependencies', () => {
-  const manifest = JSON.parse(readFileSync(new URL('../../../package.json', import.meta.url), 'utf8'))
-  for (const [name, versions] of Object.values(SUPPORTED))
-    expect([manifest.peerDependencies[name], manifest.peerDependenciesMeta[name]]).toEqual([
-      versions,
-      { optional: true },
-    ])
-})

@@ -1,5 +1,6 @@
 import * as v from 'valibot'
 import type { Logger } from '../../../core/diagnostics/log.ts'
+import { requireTestedVersion } from '../../../core/tested-versions.ts'
 import { type Clock, systemClock } from '../../../core/time/clock.ts'
 import { checkArguments } from '../../../core/validation/arguments.ts'
 import {
@@ -116,6 +117,7 @@ export interface KafkaBroker extends Broker {
  * ```
  */
 export function kafkaBroker(driver: KafkaDriverLike, options: KafkaOptions): KafkaBroker {
+  requireTestedVersion('@platformatic/kafka')
   checkArguments(
     'kafkaBroker',
     (typeof driver?.Connection === 'function' && driver.fetchV13 !== undefined) ||

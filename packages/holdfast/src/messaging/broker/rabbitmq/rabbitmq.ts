@@ -1,5 +1,6 @@
 import * as v from 'valibot'
 import type { Logger } from '../../../core/diagnostics/log.ts'
+import { requireTestedVersion } from '../../../core/tested-versions.ts'
 import { orAbort } from '../../../core/time/abort.ts'
 import { type Clock, systemClock } from '../../../core/time/clock.ts'
 import { within } from '../../../core/time/timer.ts'
@@ -111,6 +112,7 @@ export interface RabbitMqBroker extends Broker {
  * ```
  */
 export function rabbitmqBroker(driver: RabbitConnectionLike, options: RabbitMqOptions = {}): RabbitMqBroker {
+  requireTestedVersion('rabbitmq-client')
   checkArguments(
     'rabbitmqBroker',
     typeof driver?.acquire === 'function' || 'the first argument must be a Connection of rabbitmq-client',

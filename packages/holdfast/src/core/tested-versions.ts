@@ -1,0 +1,76 @@
+/**
+ * The versions of each package whose private parts an adapter uses. The peer ranges in package.json accept any version,
+ * because npm refuses the whole installation if an optional peer does not fit, also one that Holdfast never loads.
+ */
+import { HoldfastError } from './errors/errors.ts'
+
+/** Each range includes its first version, and excludes its second. */
+const TESTED = {
+  '@electric-sql/pglite': [['0.3', '0.7']],
+  '@mikro-orm/core': [['6.4', '8']],
+  '@platformatic/kafka': [['1.35', '3']],
+  '@prisma/client': [['6.16', '8']],
+  'drizzle-orm': [['0.36', '2']],
+  knex: [['3.1', '4']],
+  kysely: [['0.27', '0.30']],
+  pg: [['8.11']],
+  postgres: [['4', '5']],
+  'rabbitmq-client': [['5', '6']],
+  sequelize: [['6.35', '7']],
+  typeorm: [
+    ['0.3.22', '0.4'],
+    ['1', '2'],
+  ],
+} as const satisfies Record<string, readonly Range[]>
+
+type Range = readonly [from: string, below?: string]
+
+export type TestedPackage = keyof typeof TESTED
+
+/**
+ * Checks the copy of the package that is installed beside Holdfast. A bundle may have none, so adapters also check the
+ * members that they use.
+ * @throws UNSUPPORTED, with `otherWay` as a second remedy
+ */
+export function requireTestedVersion(name: TestedPackage, otherWay = ''): void {
+  const version = installedVersionOf(name)
+  if (version === undefined) return
+  const isTested = (TESTED[name] as readonly Range[]).some(
+    ([from, below]) => !isBelow(version, from) && (below === undefined || isBelow(version, below)),
+  )
+  if (isTested) return
+  throw new HoldfastError('UNSUPPORTED', {
+    reason: `Holdfast is not tested with ${name} ${version}; install ${describeTested(name)}${otherWay}`,
+  })
+}
+
+/** Returns the package with its range, as `npm install` takes it. */
+export function describeTested(name: TestedPackage): string {
+  const ranges = (TESTED[name] as readonly Range[]).map(([from, below]) =>
+    below === undefined ? `>=${from}` : `>=${from} <${below}`,
+  )
+  return `${name}@"${ranges.join(' || ')}"`
+}
+
+/** A prerelease counts as its release. */
+function isBelow(version: string, bound: string): boolean {
+  const parts = version.split('.').map((part) => Number.parseInt(part, 10))
+  const differences = bound.split('.').map((part, index) => (parts[index] ?? 0) - Number(part))
+  return (differences.find((difference) => difference !== 0) ?? 0) < 0
+}
+
+/** Reads the manifest itself, because the `exports` of many packages hide it. */
+function installedVersionOf(name: string): string | undefined {
+  const fs = globalThis.process?.getBuiltinModule?.('node:fs')
+  const own: string | undefined = import.meta.url
+  if (fs === undefined || !own?.startsWith('file:')) return undefined
+  for (let folder = new URL('.', own); ; ) {
+    try {
+      return JSON.parse(fs.readFileSync(new URL(`node_modules/${name}/package.json`, folder), 'utf8')).version
+    } catch {
+      const parent = new URL('..', folder)
+      if (parent.href === folder.href) return undefined
+      folder = parent
+    }
+  }
+}
