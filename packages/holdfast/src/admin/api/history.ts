@@ -8,6 +8,7 @@
 import { isHoldfastError } from '../../core/errors/errors.ts'
 import { partitionNumbers } from '../../messaging/queue/retention.ts'
 import type { Expiry } from '../../primitives/worker/expiry.ts'
+import { replanned } from '../../store/sql/planner.ts'
 import { type Sql, sql } from '../../store/sql/sql.ts'
 import type { Store } from '../../store/store.ts'
 import { inIndex } from '../../workflows/saga/journal/tables.ts'
@@ -76,7 +77,7 @@ export class HistoryWriter {
     lastWrites.set(store, nowMs)
     this.#markWritten(added, 1)
     try {
-      await store.autocommit(addToHistory(store, added, agoMs), { signal })
+      await store.autocommit(replanned(addToHistory(store, added, agoMs)), { signal })
     } catch (error) {
       if (isHoldfastError(error) && error.outcome === 'not-applied') this.#markWritten(added, -1)
       throw error

@@ -59,8 +59,8 @@ export interface Library {
   enter<T>(scope: ClientOwner, session: Session, work: () => Promise<T>): Promise<T>
 }
 
-/** The settings of PostgreSQL that limit one transaction, in milliseconds. */
-export type IdleLimit = Readonly<Record<string, number>>
+/** The settings of PostgreSQL that limit one transaction. Times are in milliseconds. */
+export type IdleLimit = Readonly<Record<string, number | string>>
 
 export interface BeginOptions {
   readonly isolation: Isolation | undefined
@@ -73,7 +73,7 @@ export interface BeginOptions {
   readonly application: boolean
   /** True if a worker or a participant runs that callback. */
   readonly isSupervised: boolean
-  /** How long PostgreSQL lets the transaction be idle. See `transaction/idle-limit.ts`. */
+  /** How long PostgreSQL lets the transaction be idle (`transaction/idle-limit.ts`), and for Holdfast's own also `NO_JIT`. */
   readonly idleLimit: IdleLimit
   /** The time limit that `deadline` enforces. */
   readonly timeoutMs: number

@@ -1,7 +1,7 @@
 import { HoldfastError, isHoldfastError } from '../../core/errors/errors.ts'
 import type { BorrowedClient } from '../engine/borrowed-client.ts'
 import type { BeginOptions, Session, Statement, StatementResult } from '../engine/engine.ts'
-import { BY_INDEX, PLAN_BY_INDEX } from '../sql/planner.ts'
+import { BY_INDEX, NO_JIT, PLAN_BY_INDEX, REPLAN, setLocally } from '../sql/planner.ts'
 import type { PreparedEnd } from '../store.ts'
 import { DelayedBegin } from './postgres-begin.ts'
 import { PostgresBorrowedClient } from './postgres-borrowed-client.ts'
@@ -14,6 +14,13 @@ import { BACKEND_PID, PostgresStatements, resultOf, type StatementOptions } from
 
 /** Shares the implicit transaction of the next statement. It returns no row, which pg would add to that result. */
 const SET_PLANNER = { before: `select where ${PLAN_BY_INDEX} is null`, after: undefined }
+const SET_NO_JIT = { before: `select where ${setLocally(NO_JIT)} is null`, after: undefined }
+
+/** Returns the settings for a statement that is its own transaction. */
+function settingsFor(text: string): typeof SET_PLANNER | undefined {
+  if (text.endsWith(BY_INDEX)) return SET_PLANNER
+  return text.endsWith(REPLAN) ? SET_NO_JIT : undefined
+}
 
 /**
  * One transaction on one pooled connection. This class sends COMMIT and ROLLBACK. It uses `DelayedBegin` to
@@ -41,8 +48,8 @@ export class PostgresSession extends PostgresStatements implements Session {
     super(options, (statement) => {
       if (!this.#begin.isSent && !alone) return this.#begin.sendWith(statement)
       this.#mayHaveCommitted ||= alone && statement !== BACKEND_PID
-      const isByIndex = alone && statement.text.endsWith(BY_INDEX)
-      return (isByIndex && sendTogether(pool, client, statement, SET_PLANNER)) || client.query(statement)
+      const settings = alone ? settingsFor(statement.text) : undefined
+      return (settings && sendTogether(pool, client, statement, settings)) || client.query(statement)
     })
     this.#client = client
     this.#begin = new DelayedBegin(pool, client, begin)

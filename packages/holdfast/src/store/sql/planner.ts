@@ -19,9 +19,23 @@ export function hiddenLimit(count: number | Sql): Sql {
   return sql`limit (select cast(${count} as integer))`
 }
 
-/** A LIMIT that is part of the statement's text. It bounds the estimated cost, so that PostgreSQL does not compile the plan. */
+/** A LIMIT that is part of the statement's text. A plan that is made only once would otherwise expect a tenth of all rows. */
 export function constantLimit(count: number): Sql {
   return sql.raw(`limit ${count}`)
+}
+
+/**
+ * Keeps PostgreSQL from compiling statements until the transaction ends. Compiling can take a second at each run, and Holdfast's
+ * statements read few rows whatever their estimates say. Each transaction that runs no callback of the application gets this
+ * setting, and so does a single statement that is `replanned` or `byIndex`. Any other statement must keep a low estimate.
+ */
+export const NO_JIT = { jit: 'off' } as const
+
+/** Returns an expression that changes these settings until the transaction ends. */
+export function setLocally(settings: Readonly<Record<string, string | number>>): string {
+  return Object.entries(settings)
+    .map(([name, value]) => `set_config('${name}', '${value}', true)`)
+    .join(' || ')
 }
 
 export const REPLAN = ' /* replan */'
@@ -40,14 +54,12 @@ export const BY_INDEX = ' /* by index */'
  * An expression that changes PostgreSQL's planner until the transaction ends. It then plans each prepared statement
  * once, uses indexes whatever the statistics say, and compiles nothing.
  */
-export const PLAN_BY_INDEX = Object.entries({
+export const PLAN_BY_INDEX = setLocally({
   plan_cache_mode: 'force_generic_plan',
   enable_seqscan: 'off',
   enable_bitmapscan: 'off',
-  jit: 'off',
+  ...NO_JIT,
 })
-  .map(([name, value]) => `set_config('${name}', '${value}', true)`)
-  .join(' || ')
 
 /**
  * Applies `PLAN_BY_INDEX` to a statement of `store.autocommit`, in the same round trip. Use it instead of `replanned`

@@ -8,6 +8,7 @@
  * - A stricter setting of the role or the server stays in force. schema-check.ts reads it.
  */
 import type { IdleLimit } from '../engine/engine.ts'
+import { setLocally } from '../sql/planner.ts'
 import { type Sql, sql } from '../sql/sql.ts'
 import type { Store } from '../store.ts'
 
@@ -42,8 +43,7 @@ export function setIdleLimit(limit: IdleLimit): string[] {
 
 /** Returns a column that sets the limit, for a statement that is sent anyway. */
 export function idleLimitColumn(limit: IdleLimit): string {
-  const calls = Object.entries(limit).map(([name, ms]) => `set_config('${name}', '${ms}', true)`)
-  return `${calls.join(' || ')} as idle_limit`
+  return `${setLocally(limit)} as idle_limit`
 }
 
 /** Returns a column for a statement that takes a shared lock after the callback. It sets the limit of Holdfast's own transactions. */

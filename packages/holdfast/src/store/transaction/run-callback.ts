@@ -9,6 +9,7 @@
 import { isHoldfastError, isRetriable } from '../../core/errors/errors.ts'
 import type { Deadline } from '../engine/deadline.ts'
 import type { Engine, Session } from '../engine/engine.ts'
+import { NO_JIT } from '../sql/planner.ts'
 import type { Store, TransactionOptions } from '../store.ts'
 import { awaitReply, isLateReply } from './await-reply.ts'
 import { enclosingScopes, runAsCallbackOf } from './enclosing-scope.ts'
@@ -55,7 +56,7 @@ export async function runCallback<T>(
     urgent,
     application,
     isSupervised: mode.isSupervised === true,
-    idleLimit: idleLimitOf(store, application ? deadline.ms : undefined),
+    idleLimit: application ? idleLimitOf(store, deadline.ms) : { ...idleLimitOf(store), ...NO_JIT },
     timeoutMs: deadline.ms,
     deadline,
   })
