@@ -161,8 +161,11 @@ function bulkCommand({
       return withAdmin(invocation, async (admin, store) => {
         const missing = await findMissingIds(store, filter)
         const overtaken = action === 'dead-letters.retry' ? await countOvertaken(store, filter) : 0
-        const { length: count } = (await runAs(invocation, admin, { action, filter: all ? { all } : filter }))
-          .ids
+        const { ids, unlisted = 0 } = await runAs(invocation, admin, {
+          action,
+          filter: all ? { all } : filter,
+        })
+        const count = ids.length + unlisted
         const text = describeChange(invocation, done, count, 'dead letter')
         const warning = `warning: newer messages of the same key were handled after ${overtaken} of them; a retry may overwrite their results`
         const lines = overtaken === 0 ? [text] : [text, warning]

@@ -75,7 +75,8 @@ export function purgeSagas(invocation: Invocation, noun: Noun): Promise<Report> 
   const filter = readBulkFilter(invocation, noun)
   return withAdmin(invocation, async (admin) => {
     const dryRun = hasFlag(invocation, 'dry-run')
-    const { length: count } = (await changeSagas(invocation, admin, { action: 'sagas.purge' }, filter)).ids
+    const { ids, unlisted = 0 } = await changeSagas(invocation, admin, { action: 'sagas.purge' }, filter)
+    const count = ids.length + unlisted
     return {
       exitCode: EXIT.ok,
       text: [describeChange(invocation, 'removed', count, noun)],

@@ -206,6 +206,20 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     await expect(old.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
   })
 
+  it('purge more sagas than a report can list', async () => {
+    await using opened = await freshStore(kind)
+    const { store } = opened
+    await store.execute(`insert into holdfast_saga (id, incarnation, name, phase, started_at_ms, ended_at_ms)
+      values ('a', 1, 'order', 'completed', 1, 1), ('b', 2, 'order', 'failed', 2, 2), ('c', 3, 'order', 'completed', 3, 3)`)
+    const report = await runAction(
+      createContext(store, { statementTimeoutMs: 30_000 }),
+      { action: 'sagas.purge', filter: { all: true } },
+      { ...ANN, dryRun: false, maxItems: 2 },
+    )
+    expect(report).toEqual({ ids: ['a', 'b'], unlisted: 1, skipped: [] })
+    expect(await store.read('select id from holdfast_saga')).toEqual([])
+  })
+
   it('reject a bulk command that would cover only some of the matching sagas', async () => {
     await using opened = await freshStore(kind)
     const { store } = opened

@@ -4,8 +4,8 @@
  *
  * An action must change only the items that were counted. Evaluating the filter again would break that rule,
  * because another saga may have become stuck in the meantime. The plan therefore stores the list of items. If
- * more than 10,000 dead letters match, it stores the time of the count instead, and each batch selects dead
- * letters that had failed by then.
+ * more than 10,000 dead letters or sagas to purge match, it stores the time of the count instead, and each batch
+ * selects items that had failed or ended by then.
  *
  * The plan also stores a cursor. A request claims a batch by advancing the cursor, in the same transaction
  * that records the batch in the audit log. A repeated or concurrent request therefore gets the next batch,
@@ -93,7 +93,7 @@ export async function actOnBatch(
 interface RunOptions {
   readonly actor: string
   readonly dryRun: boolean
-  /** Limits memory use by limiting the selection. Does not apply to dead letters. Default 1,000,000. */
+  /** Limits memory use by limiting the selection, or for dead letters and purges the reported ids. Default 1,000,000. */
   readonly maxItems?: number
 }
 
@@ -125,19 +125,26 @@ export async function runAction(
   )
   const id = dryRun ? undefined : await openEntry(store, entryOf(request, actor, sagaNames))
   const [ids, skipped]: [string[], ItemResult[]] = [[], refused.slice(0, SKIPPED_MAX)]
+  let unlisted = 0
+  function report(changed: readonly string[]): void {
+    const listed = changed.slice(0, maxItems - ids.length)
+    ids.push(...listed)
+    unlisted += changed.length - listed.length
+  }
   for (let progress = START; ; ) {
     const batch = await nextBatch(targets, selection, progress)
-    if (id === undefined) ids.push(...idsOf(batch.items))
+    if (id === undefined) report(idsOf(batch.items))
     else {
       await recordStart(store, id, idsOf(batch.items))
       const { results, errors } = await change(targets, batch.items)
       await recordResults(store, id, results, batch.isDone).catch((error) => errors.push(error))
       if (errors.length > 0) throw errors[0]
-      for (const result of results)
-        if (result.outcome === 'done') ids.push(result.id)
-        else if (skipped.length < SKIPPED_MAX) skipped.push(result)
+      report(results.flatMap((result) => (result.outcome === 'done' ? result.id : [])))
+      skipped.push(
+        ...results.filter(({ outcome }) => outcome !== 'done').slice(0, SKIPPED_MAX - skipped.length),
+      )
     }
-    if (batch.isDone) return { ids, skipped, ...warned }
+    if (batch.isDone) return { ids, ...(unlisted > 0 && { unlisted }), skipped, ...warned }
     progress = batch.progress
   }
 }
@@ -180,8 +187,12 @@ async function nextBatch(
   const size = targets.sizes.batch
   const found =
     selection.items?.slice(taken, taken + size + 1) ??
-    (await targets.select({ after: last && [Number(last[1]), last[0]], limit: size + 1 }, selection.asOfMs))
-      .items
+    (
+      await targets.select(
+        { after: last && [Number.parseInt(last[1], 10), last[0]], limit: size + 1 },
+        selection.asOfMs,
+      )
+    ).items
   const items = found.slice(0, size)
   return {
     items,

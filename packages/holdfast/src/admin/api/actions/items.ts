@@ -28,7 +28,7 @@ export interface Targets {
   readonly sizes: { readonly change: number; readonly batch: number }
   /**
    * Set this to fetch a large selection batch by batch instead of storing it in the plan. `select` must
-   * ignore items newer than `asOfMs`, and `seen` must be the item's timestamp.
+   * ignore items newer than `asOfMs`, and `seen` must begin with the item's timestamp.
    */
   readonly canContinue?: boolean
   /** Returns the items that were eligible for the action at the time `asOfMs`, oldest first. */

@@ -7,6 +7,7 @@ import { HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
 import { checkArguments } from '../../../core/validation/arguments.ts'
 import { changeDeadLetters, matching } from '../../../messaging/dead-letters/dead-letters.ts'
 import { wakeAfter } from '../../../store/orm/call-in.ts'
+import { unindexed } from '../../../store/sql/planner.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { BegunTransaction } from '../../../store/store.ts'
 import { actOnSaga, type OperatorRequest } from '../../../workflows/saga/admin/operator-actions.ts'
@@ -169,20 +170,27 @@ function sagas(context: Context, request: SagaRequest): Targets {
           where c.incarnation = s.incarnation and c.attempts > 0) end`
     : sql`null`
   const columns = sql`name, incarnation, retry_id, ${failingOn} as failing_on`
-  const seenOf = ({ incarnation, retry_id, failing_on }: SeenSaga) =>
-    `${retry_id ?? incarnation}${failing_on === null ? '' : createHash('sha1').update(failing_on).digest('base64url')}`
+  const seenOf = ({ at_ms, incarnation, retry_id, failing_on }: SeenSaga) =>
+    `${isPurge ? `${at_ms} ` : ''}${retry_id ?? incarnation}${failing_on === null ? '' : createHash('sha1').update(failing_on).digest('base64url')}`
   const applies = allOf(condition, isPurge && sql`not ${hasAncestor(store, sql`s`, sql`1 = 1`)}`)
-  async function scan(reader: BoundedReader): Promise<Scan> {
-    const all = await scanSagas(reader, filter, states)
-    const narrow = (ranges: readonly Sql[] = []) => ranges.map((range) => allOf(range, applies))
+  async function scan(reader: BoundedReader, asOfMs: number): Promise<Scan> {
+    const all = await scanSagas(isPurge ? { ...reader, nowMs: asOfMs } : reader, filter, states)
+    const hadEnded = isPurge && filter.ids === undefined && unindexed(sql`ended_at_ms <= ${asOfMs}`)
+    const narrow = (ranges: readonly Sql[] = []) => ranges.map((range) => allOf(range, applies, hadEnded))
     const search = all.search && { ...all.search, exact: narrow(all.search.exact) }
     return { ...all, ranges: narrow(all.ranges), search }
   }
   return {
     // Change one unfinished saga per transaction. Locking several could deadlock with a runner.
     sizes: isPurge ? { change: 500, batch: 500 } : { change: 1, batch: 50 },
-    async select(page) {
-      const { rows, note } = await selectRows<SeenSaga>(context, scan, columns, page)
+    canContinue: isPurge,
+    async select(page, asOfMs) {
+      const { rows, note } = await selectRows<SeenSaga>(
+        context,
+        (reader) => scan(reader, asOfMs),
+        columns,
+        page,
+      )
       const items = rows.map((row): Item => [row.id, seenOf(row)])
       const sagaNames = [...new Set(rows.map((row) => row.name))]
       if (request.action === 'sagas.signal')
@@ -196,7 +204,7 @@ function sagas(context: Context, request: SagaRequest): Targets {
         return await store.transaction(
           async (tx) => {
             const rows = await tx.query<SeenSaga>(
-              sql`select id, ${columns} from ${store.table('saga')} as s where ${where} order by id${store.dialect.forUpdate()}`,
+              sql`select id, started_at_ms as at_ms, ${columns} from ${store.table('saga')} as s where ${where} order by id${store.dialect.forUpdate()}`,
             )
             const unchanged = rows.filter((row) => seen.get(row.id) === seenOf(row))
             if (isPurge) await removeWithChildren(tx, unchanged)

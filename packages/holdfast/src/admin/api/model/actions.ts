@@ -161,6 +161,8 @@ export interface ActionBatch {
 export interface ActionReport extends Pick<ActionPlan, 'warnings'> {
   /** The ids of the changed items, or of the selected items in a dry run. Empty if nothing was changed. */
   readonly ids: readonly string[]
+  /** The number of further items, if there were more than the 1,000,000 that `ids` can have. */
+  readonly unlisted?: number
   /** The first 100 items that were selected but not changed, with the reason. */
   readonly skipped: readonly ItemResult[]
 }
