@@ -11,6 +11,7 @@
 import { literal } from '../sql/sql.ts'
 import type { Store } from '../store.ts'
 import { HAS_CITUS, NO_ANCHORS, placementProblemSql, unanchored } from '../transaction/citus-placement.ts'
+import { endAutovacuumSql } from './autovacuum-sql.ts'
 import { namesOf, quoteBody } from './ddl.ts'
 
 const LOCAL_DDL = {
@@ -30,7 +31,7 @@ begin
 perform set_config('citus.' || key, value, true)
   from ${wanted}
   where former_settings ->> key is not null;
-${statements.join(';\n')};
+${statements.map((statement) => `${statement};`).join('\n')}
 perform set_config('citus.' || key, value, true) from json_each_text(former_settings) where value is not null;
 end`
 }
@@ -123,6 +124,7 @@ elsif ${NO_ANCHORS} then
   select result into failure from run_command_on_coordinator(create_anchors) where not success;
   if found then raise exception '%', failure; end if;
 end if;
+${endAutovacuumSql(`select c.oid from ${unanchored(store)}`)};
 began := clock_timestamp();
 ${local};
 perform set_config('lock_timeout', former_timeout, true);

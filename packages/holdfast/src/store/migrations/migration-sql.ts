@@ -6,6 +6,7 @@
  */
 import { literal } from '../sql/sql.ts'
 import type { Store } from '../store.ts'
+import { endAutovacuumSql, tablesOf } from './autovacuum-sql.ts'
 import { anchorSql, withCitusSettings } from './citus-sql.ts'
 import { buildDdl, type Ddl, type MigrationNames, namesOf, quoteBody } from './ddl.ts'
 import { createSchema, revokeDefaultGrants } from './private-schema.ts'
@@ -52,9 +53,14 @@ export function concurrentIndex(
 ): OutsideStep {
   const isValid = `(select indisvalid from pg_index where indexrelid = to_regclass(${literal(nameOf(name))}))`
   const rest = `if not exists ${index(name)} on ${table(on)} ${definition}`
-  // A killed build leaves an invalid index. A running build has one too, but still holds its lock on the table.
+  const isBuilding = `exists (select from pg_locks join pg_stat_activity using (pid)
+  where relation = to_regclass(${literal(table(on))}) and datname = current_database()
+    and mode = 'ShareUpdateExclusiveLock' and usesysid is not null)`
+  // A killed build leaves an invalid index. A running build has one too, but still holds its lock on the table. That build
+  // waits for this transaction, so waiting for it would be a deadlock. Unlike autovacuum, it has a user.
   const dropInvalid = block([
     `if ${isValid} is not false then return; end if`,
+    `if not ${isBuilding} then ${endAutovacuumSql(tablesOf([table(on)]))}; end if`,
     `lock table ${table(on)} in share update exclusive mode nowait`,
     `set local lock_timeout = ${LOCK_WAIT_MS}`,
     `if not ${isValid} then drop index ${nameOf(name)}; end if`,
@@ -82,7 +88,12 @@ export function versionSql(
   { version, readableFrom, statements, outside }: Migration,
 ): string[] {
   const names = namesOf(store)
-  const changes = buildDdl(store, statements)
+  const named = new Set<string>()
+  const noting = (name: string): string => {
+    named.add(names.nameOf(name))
+    return names.nameOf(name)
+  }
+  const changes = buildDdl(store, statements, { ...names, table: noting, nameOf: noting })
   const record = `insert into ${names.table('schema')} as stored (id, version, readable_from) values (1, ${version}, ${readableFrom})
   on conflict (id) do update set version = excluded.version, readable_from = excluded.readable_from where stored.version < excluded.version`
   if (store.dialect.name === 'sqlite')
@@ -97,8 +108,9 @@ export function versionSql(
   const body = [
     SERIALIZE,
     `if exists (select from ${names.table('schema')} where version >= ${version}) then return; end if`,
-    'began := clock_timestamp()',
     // Nobody can wait for the tables of the first version.
+    ...(version === 1 ? [] : [endAutovacuumSql(tablesOf([...named]))]),
+    'began := clock_timestamp()',
     withCitusSettings(
       version === 1
         ? [limitWait, ...changes, ...revokeDefaultGrants(store)]
