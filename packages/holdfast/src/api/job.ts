@@ -20,6 +20,11 @@ import { createDefinition, type SagaDefinition, type SagaOptions, SagaSchema, St
 
 export interface JobOptions<Input, Tx = OwnTransaction, Given = Input>
   extends Omit<SagaOptions<Input, Given>, 'timeoutMs' | 'signals'> {
+  /**
+   * An ended job is deleted after this time, and its id is free again. Pass `false` to keep the jobs forever.
+   * Default: one day for a completed job whose start has not named an `id`, and otherwise 30 days.
+   */
+  readonly retentionMs?: number | false
   /** The time limit of each attempt. Default 14,400,000, which is four hours. */
   readonly timeoutMs?: number
   /**

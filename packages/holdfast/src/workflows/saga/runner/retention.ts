@@ -83,8 +83,8 @@ function isKept({ dialect }: Store): Sql {
 /** Returns an SQL condition that is true if the saga with this alias has an ancestor that meets `condition`. */
 export function hasAncestor({ table }: Store, saga: Sql, condition: Sql): Sql {
   return sql`(${saga}.parent_id is not null and exists (with recursive above as (
-      select parent_id, ended_at_ms, retention_ms, failure_retention_ms, cause from ${table('saga')} where id = ${saga}.parent_id
-      union select p.parent_id, p.ended_at_ms, p.retention_ms, p.failure_retention_ms, p.cause
+      select parent_id, ended_at_ms, retention_ms, failure_retention_ms, cause, kind, phase from ${table('saga')} where id = ${saga}.parent_id
+      union select p.parent_id, p.ended_at_ms, p.retention_ms, p.failure_retention_ms, p.cause, p.kind, p.phase
       from above join ${table('saga')} as p on p.id = above.parent_id
     ) select 1 from above where ${condition}))`
 }

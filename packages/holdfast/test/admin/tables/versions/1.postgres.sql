@@ -689,7 +689,7 @@ create table "holdfast_saga" (
     when waits_for is not null then 'waiting'
     when begun = 0 and due_at_ms > started_at_ms then 'scheduled'
     else 'queued' end) stored
-) with (fillfactor = 50);
+) with (autovacuum_vacuum_scale_factor = 0.05, vacuum_index_cleanup = on);
 create index "holdfast_saga_poll" on "holdfast_saga" (name, poll_at_ms)
   where poll_at_ms is not null and urgency >= 0;
 create index "holdfast_saga_urgency" on "holdfast_saga" (name, urgency, poll_at_ms, place)
@@ -720,10 +720,12 @@ create index "holdfast_saga_cause" on "holdfast_saga" (name, cause, started_at_m
   where cause is not null;
 create index "holdfast_saga_ended" on "holdfast_saga" (ended_at_ms)
   where ended_at_ms is not null;
-create index "holdfast_saga_expiry" on "holdfast_saga" ((ended_at_ms + (case when cause is null then retention_ms
+create index "holdfast_saga_expiry" on "holdfast_saga" ((ended_at_ms + (case when cause is null then
+    case when kind = 'job' and retention_ms = 86400000 and phase <> 'completed' then 2592000000 else retention_ms end
   when failure_retention_ms is not null then failure_retention_ms
   when retention_ms > 2592000000 then retention_ms else 2592000000 end) + kept_ms))
-  where ended_at_ms + (case when cause is null then retention_ms
+  where ended_at_ms + (case when cause is null then
+    case when kind = 'job' and retention_ms = 86400000 and phase <> 'completed' then 2592000000 else retention_ms end
   when failure_retention_ms is not null then failure_retention_ms
   when retention_ms > 2592000000 then retention_ms else 2592000000 end) + kept_ms is not null;
 create unique index "holdfast_saga_dedup" on "holdfast_saga" (name, dedup_key, (case when dedup = 'unique' then 0 when dedup = 'debounce' and begun = 0 then 1 end))
@@ -1033,6 +1035,16 @@ elsif to_regclass('holdfast_citus.anchor') is null then
   select result into failure from run_command_on_coordinator(create_anchors) where not success;
   if found then raise exception '%', failure; end if;
 end if;
+declare vacuumed regclass;
+begin
+perform set_config('lock_timeout',
+  (date_part('epoch', current_setting('deadlock_timeout')::interval) * 1000 + 4000)::integer::text, true);
+for vacuumed in select c.oid from pg_class c where c.relkind = 'r' and starts_with(c.relname, 'holdfast_')
+    and c.relnamespace = (select relnamespace from pg_class where oid = to_regclass('"holdfast_schema"')) and c.relname <> 'holdfast_two_phase_receipt'
+    and not exists (select from pg_trigger where tgrelid = c.oid and tgname = 'holdfast_anchor') loop
+  execute format('lock table %s in share update exclusive mode', vacuumed);
+end loop;
+end;
 began := clock_timestamp();
 declare former_settings json := (
   select json_object_agg(key, current_setting('citus.' || key, true))

@@ -404,10 +404,12 @@ create index if not exists "holdfast_saga_cause" on "holdfast_saga" (name, cause
 create index if not exists "holdfast_saga_ended" on "holdfast_saga" (ended_at_ms)
   where ended_at_ms is not null;
 --> statement-breakpoint
-create index if not exists "holdfast_saga_expiry" on "holdfast_saga" ((ended_at_ms + (case when cause is null then retention_ms
+create index if not exists "holdfast_saga_expiry" on "holdfast_saga" ((ended_at_ms + (case when cause is null then
+    case when kind = 'job' and retention_ms = 86400000 and phase <> 'completed' then 2592000000 else retention_ms end
   when failure_retention_ms is not null then failure_retention_ms
   when retention_ms > 2592000000 then retention_ms else 2592000000 end) + kept_ms))
-  where ended_at_ms + (case when cause is null then retention_ms
+  where ended_at_ms + (case when cause is null then
+    case when kind = 'job' and retention_ms = 86400000 and phase <> 'completed' then 2592000000 else retention_ms end
   when failure_retention_ms is not null then failure_retention_ms
   when retention_ms > 2592000000 then retention_ms else 2592000000 end) + kept_ms is not null;
 --> statement-breakpoint
