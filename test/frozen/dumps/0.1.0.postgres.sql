@@ -769,7 +769,7 @@ CASE
     ELSE 'queued'::text
 END) STORED
 )
-WITH (fillfactor='50');
+WITH (autovacuum_vacuum_scale_factor='0.05', vacuum_index_cleanup='on');
 CREATE TABLE holdfast.holdfast_saga_call (
     incarnation bigint NOT NULL,
     began_at_ms bigint NOT NULL,
@@ -896,223 +896,223 @@ INSERT INTO holdfast.holdfast_consumer VALUES
 	('tickets', 'kitchen', 'kitchen', 0, NULL, NULL),
 	('replies', 'sagas', 'sagas', 0, NULL, NULL);
 INSERT INTO holdfast.holdfast_dead_letter VALUES
-	('453da658-1661-4552-82d7-a331214c8ce4', 'inbox/billing', 7, 1, 0, NULL, 0, 1798590544116, 1798590543526, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+	('479e98ba-0c18-4d2d-8c5d-bcde4d523516', 'inbox/billing', 7, 1, 0, NULL, 0, 1798625364504, 1798625361427, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 INSERT INTO holdfast.holdfast_fence VALUES
-	('import', 1798590544487000, 'host:25162:8:62d5d748-a2c6/1');
+	('import', 1798625365685000, 'host:27466:8:2bb699f3-9676/1');
 INSERT INTO holdfast.holdfast_heartbeat VALUES
-	('6270bcdb-1b1b-4ebc-8e67-37bb36add322', 1, 1798590553089, 10000),
-	('f701aa92-113d-45a0-a00b-1a0a421c6028', 3, 1798590553697, 10000),
-	('43e14cac-cb0f-448d-b84e-eae90b3a5dee', 4, 1798590554556, 10000);
+	('c51d3426-024c-42d0-99b0-344c6b1984f9', 1, 1798625370416, 10000),
+	('597c5d86-0bfc-42dc-bbd6-8d1f848600e8', 5, 1798625374618, 10000),
+	('951e9b90-3f23-4816-a0c2-dbe6df7c2632', 4, 1798625376141, 10000);
 INSERT INTO holdfast.holdfast_history VALUES
-	(1798590540000, '', 4, 5, 638),
-	(1798590540000, 'inbox/billing/orders', 1, 2, 638),
-	(1798590540000, 'inbox/kitchen/tickets', 2, 0, 0),
-	(1798590540000, 'inbox/mail/orders', 0, 0, 638),
-	(1798590540000, 'saga/checkout', 1, 3, 0);
+	(1798625340000, '', 4, 5, 2795),
+	(1798625340000, 'inbox/billing/orders', 1, 2, 2795),
+	(1798625340000, 'inbox/kitchen/tickets', 2, 0, 0),
+	(1798625340000, 'inbox/mail/orders', 0, 0, 2795),
+	(1798625340000, 'saga/checkout', 1, 3, 0);
 INSERT INTO holdfast.holdfast_id_counter VALUES
 	('ids', 1, 4096);
 INSERT INTO holdfast.holdfast_idempotency_record VALUES
-	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798590543507, 315360000000),
-	('inbox/billing', 'handled', 'orders', 1, NULL, 1798590544108, 315360000000),
-	('inbox/billing', 'dead', 'orders', 1, NULL, 1798590544114, 315360000000),
-	('inbox/kitchen', 'asking~1ke18molqr/cook:do', 'tickets', 1, NULL, 1798590544124, 604800000),
-	('participant/messages', 'asking~1ke18molqr', '', 0, NULL, 1798590544130, 315360000000),
-	('participant/messages', 'asking~1ke18molqr', 'cook/do', 0, NULL, 1798590544130, 315360000000),
-	('inbox/kitchen', 'cancelled~4cmt0qgar/cook:do', 'tickets', 1, NULL, 1798590544150, 604800000),
-	('participant/messages', 'cancelled~4cmt0qgar', '', 0, NULL, 1798590544152, 315360000000),
-	('participant/messages', 'cancelled~4cmt0qgar', 'cook/do', 0, NULL, 1798590544152, 315360000000);
+	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798625361309, 315360000000),
+	('inbox/kitchen', 'cancelled~qgvr4npqy/cook:do', 'tickets', 1, NULL, 1798625364405, 604800000),
+	('inbox/billing', 'handled', 'orders', 1, NULL, 1798625364410, 315360000000),
+	('inbox/kitchen', 'asking~2hccrn8ssp/cook:do', 'tickets', 1, NULL, 1798625364410, 604800000),
+	('participant/messages', 'cancelled~qgvr4npqy', '', 0, NULL, 1798625364417, 315360000000),
+	('participant/messages', 'cancelled~qgvr4npqy', 'cook/do', 0, NULL, 1798625364417, 315360000000),
+	('participant/messages', 'asking~2hccrn8ssp', '', 0, NULL, 1798625364423, 315360000000),
+	('participant/messages', 'asking~2hccrn8ssp', 'cook/do', 0, NULL, 1798625364423, 315360000000),
+	('inbox/billing', 'dead', 'orders', 1, NULL, 1798625364479, 315360000000);
 INSERT INTO holdfast.holdfast_inbox_parked VALUES
-	('inbox/billing', 'orders', 1, 'key parked', 1798590543775001, 2, 1798590543671, 1798641412668, '1798590543528', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
-	('inbox/billing', 'orders', 1, 'key parked', 1798590543775002, 1, 1798590543671, 1798590544146, '1798590543529', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
+	('inbox/billing', 'orders', 1, 'key parked', 1798625363555001, 2, 1798625362001, 1798704764151, '1798625361434', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
+	('inbox/billing', 'orders', 1, 'key parked', 1798625363555002, 1, 1798625362001, 1798625364676, '1798625361443', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
 INSERT INTO holdfast.holdfast_inbox_session VALUES
-	('inbox/sagas/replies', 0, 'host:25162:13:62d5d748-a2c6'),
-	('inbox/sagas/replies', 2, 'host:25162:13:62d5d748-a2c6'),
-	('inbox/sagas/replies', 5, 'host:25162:13:62d5d748-a2c6'),
-	('inbox/sagas/replies', 3, 'host:25162:13:62d5d748-a2c6'),
-	('inbox/sagas/replies', 6, 'host:25162:13:62d5d748-a2c6'),
-	('inbox/sagas/replies', 1, 'host:25162:13:62d5d748-a2c6'),
-	('inbox/sagas/replies', 4, 'host:25162:13:62d5d748-a2c6'),
-	('inbox/sagas/replies', 7, 'host:25162:13:62d5d748-a2c6'),
-	('inbox/kitchen/tickets', 0, 'host:25162:12:62d5d748-a2c6'),
-	('inbox/kitchen/tickets', 1, 'host:25162:12:62d5d748-a2c6'),
-	('inbox/kitchen/tickets', 2, 'host:25162:12:62d5d748-a2c6'),
-	('inbox/kitchen/tickets', 3, 'host:25162:12:62d5d748-a2c6'),
-	('inbox/kitchen/tickets', 4, 'host:25162:12:62d5d748-a2c6'),
-	('inbox/kitchen/tickets', 5, 'host:25162:12:62d5d748-a2c6'),
-	('inbox/kitchen/tickets', 7, 'host:25162:12:62d5d748-a2c6'),
-	('inbox/kitchen/tickets', 6, 'host:25162:12:62d5d748-a2c6'),
-	('inbox/billing/orders', 0, 'host:25162:11:62d5d748-a2c6'),
-	('inbox/billing/orders', 3, 'host:25162:11:62d5d748-a2c6'),
-	('inbox/billing/orders', 2, 'host:25162:11:62d5d748-a2c6'),
-	('inbox/billing/orders', 4, 'host:25162:11:62d5d748-a2c6'),
-	('inbox/billing/orders', 1, 'host:25162:11:62d5d748-a2c6'),
-	('inbox/billing/orders', 6, 'host:25162:11:62d5d748-a2c6'),
-	('inbox/billing/orders', 5, 'host:25162:11:62d5d748-a2c6'),
-	('inbox/billing/orders', 7, 'host:25162:11:62d5d748-a2c6');
+	('inbox/kitchen/tickets', 7, 'host:27466:12:2bb699f3-9676'),
+	('inbox/kitchen/tickets', 3, 'host:27466:12:2bb699f3-9676'),
+	('inbox/kitchen/tickets', 6, 'host:27466:12:2bb699f3-9676'),
+	('inbox/kitchen/tickets', 5, 'host:27466:12:2bb699f3-9676'),
+	('inbox/kitchen/tickets', 4, 'host:27466:12:2bb699f3-9676'),
+	('inbox/kitchen/tickets', 1, 'host:27466:12:2bb699f3-9676'),
+	('inbox/kitchen/tickets', 2, 'host:27466:12:2bb699f3-9676'),
+	('inbox/sagas/replies', 0, 'host:27466:13:2bb699f3-9676'),
+	('inbox/kitchen/tickets', 0, 'host:27466:12:2bb699f3-9676'),
+	('inbox/sagas/replies', 1, 'host:27466:13:2bb699f3-9676'),
+	('inbox/billing/orders', 0, 'host:27466:11:2bb699f3-9676'),
+	('inbox/sagas/replies', 7, 'host:27466:13:2bb699f3-9676'),
+	('inbox/sagas/replies', 5, 'host:27466:13:2bb699f3-9676'),
+	('inbox/sagas/replies', 6, 'host:27466:13:2bb699f3-9676'),
+	('inbox/sagas/replies', 3, 'host:27466:13:2bb699f3-9676'),
+	('inbox/sagas/replies', 4, 'host:27466:13:2bb699f3-9676'),
+	('inbox/billing/orders', 1, 'host:27466:11:2bb699f3-9676'),
+	('inbox/sagas/replies', 2, 'host:27466:13:2bb699f3-9676'),
+	('inbox/billing/orders', 3, 'host:27466:11:2bb699f3-9676'),
+	('inbox/billing/orders', 4, 'host:27466:11:2bb699f3-9676'),
+	('inbox/billing/orders', 5, 'host:27466:11:2bb699f3-9676'),
+	('inbox/billing/orders', 6, 'host:27466:11:2bb699f3-9676'),
+	('inbox/billing/orders', 7, 'host:27466:11:2bb699f3-9676'),
+	('inbox/billing/orders', 2, 'host:27466:11:2bb699f3-9676');
 INSERT INTO holdfast.holdfast_lease VALUES
-	('drained', 'inbox/mail/orders', 'drain', 1, 1798590543461, 600000, NULL),
-	('drained', 'outbox/default', 'drain', 1, 1798590543461, 600000, NULL),
-	('inbox/mail/orders', '0', 'host:25162:2:62d5d748-a2c6', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '1', 'host:25162:2:62d5d748-a2c6', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '2', 'host:25162:2:62d5d748-a2c6', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '4', 'host:25162:2:62d5d748-a2c6', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '5', 'host:25162:2:62d5d748-a2c6', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '3', 'host:25162:2:62d5d748-a2c6', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '6', 'host:25162:2:62d5d748-a2c6', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '7', 'host:25162:2:62d5d748-a2c6', 1, 0, 10000, NULL),
-	('outbox/default/members', 'host:25162:10:62d5d748-a2c6', 'host:25162:10:62d5d748-a2c6', 1, 1798590554537, 10000, NULL),
-	('inbox/kitchen/tickets/members', 'host:25162:12:62d5d748-a2c6', 'host:25162:12:62d5d748-a2c6', 1, 1798590554565, 10000, NULL),
-	('outbox/default', 'mover', 'host:25162:10:62d5d748-a2c6', 1, 1798590554567, 10000, NULL),
-	('inbox/sagas/replies/members', 'host:25162:13:62d5d748-a2c6', 'host:25162:13:62d5d748-a2c6', 1, 1798590554567, 10000, NULL),
-	('inbox/sagas/replies', '0', 'host:25162:13:62d5d748-a2c6', 2, 1798590554576, 10000, NULL),
-	('inbox/billing/orders', '0', 'host:25162:11:62d5d748-a2c6', 2, 1798590554598, 10000, NULL),
-	('inbox/billing/orders', '1', 'host:25162:11:62d5d748-a2c6', 2, 1798590554598, 10000, NULL),
-	('inbox/billing/orders', '2', 'host:25162:11:62d5d748-a2c6', 2, 1798590554598, 10000, NULL),
-	('inbox/billing/orders', '3', 'host:25162:11:62d5d748-a2c6', 2, 1798590554598, 10000, NULL),
-	('inbox/billing/orders', '4', 'host:25162:11:62d5d748-a2c6', 2, 1798590554598, 10000, NULL),
-	('inbox/billing/orders', '5', 'host:25162:11:62d5d748-a2c6', 2, 1798590554598, 10000, NULL),
-	('inbox/billing/orders', '6', 'host:25162:11:62d5d748-a2c6', 2, 1798590554598, 10000, NULL),
-	('inbox/billing/orders', '7', 'host:25162:11:62d5d748-a2c6', 2, 1798590554598, 10000, NULL),
-	('inbox/sagas/replies', '1', 'host:25162:13:62d5d748-a2c6', 2, 1798590554576, 10000, NULL),
-	('inbox/sagas/replies', '2', 'host:25162:13:62d5d748-a2c6', 2, 1798590554576, 10000, NULL),
-	('inbox/sagas/replies', '3', 'host:25162:13:62d5d748-a2c6', 2, 1798590554576, 10000, NULL),
-	('inbox/sagas/replies', '4', 'host:25162:13:62d5d748-a2c6', 2, 1798590554576, 10000, NULL),
-	('inbox/sagas/replies', '5', 'host:25162:13:62d5d748-a2c6', 2, 1798590554576, 10000, NULL),
-	('inbox/sagas/replies', '6', 'host:25162:13:62d5d748-a2c6', 2, 1798590554576, 10000, NULL),
-	('inbox/sagas/replies', '7', 'host:25162:13:62d5d748-a2c6', 2, 1798590554576, 10000, NULL),
-	('drained', 'inbox/billing/orders', 'drain', 1, 1798590544311, 600000, NULL),
-	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798590544311, 600000, NULL),
-	('drained', 'inbox/sagas/replies', 'drain', 1, 1798590544311, 600000, NULL),
-	('drained', 'saga/checkout', 'drain', 1, 1798590544311, 600000, NULL),
-	('drained', 'saga/child', 'drain', 1, 1798590544311, 600000, NULL),
-	('drained', 'saga/index', 'drain', 1, 1798590544311, 600000, NULL),
-	('drained', 'saga/report', 'drain', 1, 1798590544311, 600000, NULL),
-	('drained', 'schedule/report', 'drain', 1, 1798590544311, 600000, NULL),
-	('saga-runners/members', 'host:25162:9:62d5d748-a2c6', 'host:25162:9:62d5d748-a2c6', 1, 1798590554538, 10000, NULL),
-	('inbox/billing/orders/members', 'host:25162:11:62d5d748-a2c6', 'host:25162:11:62d5d748-a2c6', 1, 1798590554564, 10000, NULL),
-	('inbox/kitchen/tickets', '0', 'host:25162:12:62d5d748-a2c6', 2, 1798590554593, 10000, NULL),
-	('inbox/kitchen/tickets', '1', 'host:25162:12:62d5d748-a2c6', 2, 1798590554593, 10000, NULL),
-	('inbox/kitchen/tickets', '2', 'host:25162:12:62d5d748-a2c6', 2, 1798590554593, 10000, NULL),
-	('inbox/kitchen/tickets', '3', 'host:25162:12:62d5d748-a2c6', 2, 1798590554593, 10000, NULL),
-	('inbox/kitchen/tickets', '4', 'host:25162:12:62d5d748-a2c6', 2, 1798590554593, 10000, NULL),
-	('inbox/kitchen/tickets', '5', 'host:25162:12:62d5d748-a2c6', 2, 1798590554593, 10000, NULL),
-	('inbox/kitchen/tickets', '6', 'host:25162:12:62d5d748-a2c6', 2, 1798590554593, 10000, NULL),
-	('inbox/kitchen/tickets', '7', 'host:25162:12:62d5d748-a2c6', 2, 1798590554593, 10000, NULL);
+	('drained', 'inbox/mail/orders', 'drain', 1, 1798625361087, 600000, NULL),
+	('drained', 'outbox/default', 'drain', 1, 1798625361087, 600000, NULL),
+	('inbox/mail/orders', '1', 'host:27466:2:2bb699f3-9676', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '0', 'host:27466:2:2bb699f3-9676', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '4', 'host:27466:2:2bb699f3-9676', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '2', 'host:27466:2:2bb699f3-9676', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '3', 'host:27466:2:2bb699f3-9676', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '5', 'host:27466:2:2bb699f3-9676', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '7', 'host:27466:2:2bb699f3-9676', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '6', 'host:27466:2:2bb699f3-9676', 1, 0, 10000, NULL),
+	('outbox/default/members', 'host:27466:10:2bb699f3-9676', 'host:27466:10:2bb699f3-9676', 1, 1798625376033, 10000, NULL),
+	('inbox/kitchen/tickets', '0', 'host:27466:12:2bb699f3-9676', 2, 1798625376315, 10000, NULL),
+	('inbox/billing/orders', '0', 'host:27466:11:2bb699f3-9676', 2, 1798625376351, 10000, NULL),
+	('inbox/billing/orders', '1', 'host:27466:11:2bb699f3-9676', 2, 1798625376351, 10000, NULL),
+	('inbox/billing/orders', '2', 'host:27466:11:2bb699f3-9676', 2, 1798625376351, 10000, NULL),
+	('inbox/billing/orders', '3', 'host:27466:11:2bb699f3-9676', 2, 1798625376351, 10000, NULL),
+	('inbox/billing/orders', '4', 'host:27466:11:2bb699f3-9676', 2, 1798625376351, 10000, NULL),
+	('drained', 'inbox/billing/orders', 'drain', 1, 1798625364802, 600000, NULL),
+	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798625364802, 600000, NULL),
+	('drained', 'inbox/sagas/replies', 'drain', 1, 1798625364802, 600000, NULL),
+	('drained', 'saga/checkout', 'drain', 1, 1798625364802, 600000, NULL),
+	('drained', 'saga/child', 'drain', 1, 1798625364802, 600000, NULL),
+	('drained', 'saga/index', 'drain', 1, 1798625364802, 600000, NULL),
+	('drained', 'saga/report', 'drain', 1, 1798625364802, 600000, NULL),
+	('drained', 'schedule/report', 'drain', 1, 1798625364802, 600000, NULL),
+	('inbox/billing/orders', '5', 'host:27466:11:2bb699f3-9676', 2, 1798625376351, 10000, NULL),
+	('inbox/billing/orders', '6', 'host:27466:11:2bb699f3-9676', 2, 1798625376351, 10000, NULL),
+	('inbox/billing/orders', '7', 'host:27466:11:2bb699f3-9676', 2, 1798625376351, 10000, NULL),
+	('inbox/kitchen/tickets', '1', 'host:27466:12:2bb699f3-9676', 2, 1798625376315, 10000, NULL),
+	('inbox/kitchen/tickets', '2', 'host:27466:12:2bb699f3-9676', 2, 1798625376315, 10000, NULL),
+	('inbox/kitchen/tickets', '3', 'host:27466:12:2bb699f3-9676', 2, 1798625376315, 10000, NULL),
+	('inbox/kitchen/tickets', '4', 'host:27466:12:2bb699f3-9676', 2, 1798625376315, 10000, NULL),
+	('inbox/kitchen/tickets', '5', 'host:27466:12:2bb699f3-9676', 2, 1798625376315, 10000, NULL),
+	('inbox/kitchen/tickets', '6', 'host:27466:12:2bb699f3-9676', 2, 1798625376315, 10000, NULL),
+	('inbox/kitchen/tickets', '7', 'host:27466:12:2bb699f3-9676', 2, 1798625376315, 10000, NULL),
+	('saga-runners/members', 'host:27466:9:2bb699f3-9676', 'host:27466:9:2bb699f3-9676', 1, 1798625376141, 10000, '951e9b90-3f23-4816-a0c2-dbe6df7c2632'),
+	('inbox/sagas/replies', '0', 'host:27466:13:2bb699f3-9676', 2, 1798625376339, 10000, NULL),
+	('inbox/sagas/replies', '1', 'host:27466:13:2bb699f3-9676', 2, 1798625376339, 10000, NULL),
+	('inbox/sagas/replies', '2', 'host:27466:13:2bb699f3-9676', 2, 1798625376339, 10000, NULL),
+	('inbox/sagas/replies', '3', 'host:27466:13:2bb699f3-9676', 2, 1798625376339, 10000, NULL),
+	('inbox/sagas/replies', '4', 'host:27466:13:2bb699f3-9676', 2, 1798625376339, 10000, NULL),
+	('inbox/sagas/replies', '5', 'host:27466:13:2bb699f3-9676', 2, 1798625376339, 10000, NULL),
+	('inbox/sagas/replies', '6', 'host:27466:13:2bb699f3-9676', 2, 1798625376339, 10000, NULL),
+	('inbox/sagas/replies', '7', 'host:27466:13:2bb699f3-9676', 2, 1798625376339, 10000, NULL),
+	('inbox/kitchen/tickets/members', 'host:27466:12:2bb699f3-9676', 'host:27466:12:2bb699f3-9676', 1, 1798625376192, 10000, NULL),
+	('inbox/billing/orders/members', 'host:27466:11:2bb699f3-9676', 'host:27466:11:2bb699f3-9676', 1, 1798625376204, 10000, NULL),
+	('inbox/sagas/replies/members', 'host:27466:13:2bb699f3-9676', 'host:27466:13:2bb699f3-9676', 1, 1798625376213, 10000, NULL),
+	('outbox/default', 'mover', 'host:27466:10:2bb699f3-9676', 1, 1798625376214, 10000, NULL);
 INSERT INTO holdfast.holdfast_lock VALUES
-	('import', 1798590544487000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:25162:8:62d5d748-a2c6/1", "leftMs": 5000}]', 1798590544487, 499609);
+	('import', 1798625365685000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:27466:8:2bb699f3-9676/1", "leftMs": 5000}]', 1798625365685, 499619);
 INSERT INTO holdfast.holdfast_outbox VALUES
-	('replica', 6, 0, 7, 1798590544748, NULL, '3db74d26-b7c4-4ada-97b2-9143f87c0979', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2c459bb5c-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin",1798590544733001]],"alive":[["berlin",1798590544733001,{"at":"01a2c459bb5c-0000-berlin","value":"soup"}]]}}', NULL),
-	('default', 9, 1, 8, 1798590544748, NULL, 'ee47071e-32e0-4445-b7b6-5da0ae85b3e0', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
+	('replica', 6, 0, 7, 1798625366966, NULL, 'e752ec8a-e1a7-4171-80ba-2505abc055fc', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2c66d137b-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~jPIjMX_d",1798625366905001]],"alive":[["berlin~jPIjMX_d",1798625366905001,{"at":"01a2c66d137b-0000-berlin","value":"soup"}]]}}', NULL),
+	('default', 9, 1, 8, 1798625366971, NULL, '3cc9a032-49c9-4f0b-b31c-f45622586fac', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_outbox_floor VALUES
-	('default', 2, '1798590542.74439 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
+	('default', 3, '1798625359.02957 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
 INSERT INTO holdfast.holdfast_outbox_later VALUES
-	(1, 'default', 13, 1798676943531, 1798590543532, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
+	(1, 'default', 13, 1798711761462, 1798625361462, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_queue_group VALUES
-	(19054069848294, 'orders', 'mail', 8),
-	(116511099877907, 'orders', 'billing', 8),
-	(66070647638508, 'replies', 'sagas', 8),
-	(60976408973465, 'tickets', 'kitchen', 8);
+	(96053322189704, 'orders', 'mail', 8),
+	(65352307766702, 'orders', 'billing', 8),
+	(135985083859107, 'tickets', 'kitchen', 8),
+	(101751829457986, 'replies', 'sagas', 8);
 INSERT INTO holdfast.holdfast_queue_head VALUES
 	(1, 6, NULL);
 INSERT INTO holdfast.holdfast_queue_message VALUES
-	(0, 1798590543522, 1798590543671, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
-	(1, 1798590543526, 1798590543671, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
-	(2, 1798590543528, 1798590543671, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
-	(3, 1798590543529, 1798590543671, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
-	(4, 1798590544006, 1798590544044, 11, 0, 'tickets', 'asking~1ke18molqr/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~1ke18molqr","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
-	(5, 1798590544029, 1798590544044, 15, 0, 'tickets', 'cancelled~4cmt0qgar/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~4cmt0qgar","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+	(0, 1798625361407, 1798625362001, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
+	(1, 1798625361427, 1798625362001, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
+	(2, 1798625361434, 1798625362001, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
+	(3, 1798625361443, 1798625362001, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
+	(4, 1798625363410, 1798625363410, 15, 0, 'tickets', 'cancelled~qgvr4npqy/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~qgvr4npqy","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
+	(5, 1798625363535, 1798625363746, 11, 0, 'tickets', 'asking~2hccrn8ssp/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~2hccrn8ssp","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 INSERT INTO holdfast.holdfast_queue_pending VALUES
-	(19054069848294, 0, 1798590543671, 5),
-	(19054069848294, 1, 1798590543671, 7),
-	(19054069848294, 2, 1798590543671, 1),
-	(19054069848294, 3, 1798590543671, 1);
+	(96053322189704, 0, 1798625362001, 5),
+	(96053322189704, 1, 1798625362001, 7),
+	(96053322189704, 2, 1798625362001, 1),
+	(96053322189704, 3, 1798625362001, 1);
 INSERT INTO holdfast.holdfast_queue_topic VALUES
 	('orders', 0, 0),
-	('replies', 0, 0),
-	('tickets', 0, 0);
+	('tickets', 0, 0),
+	('replies', 0, 0);
 INSERT INTO holdfast.holdfast_replica_change VALUES
-	(301, 1, 330858094251);
+	(301, 1, 294610638159);
 INSERT INTO holdfast.holdfast_replica_member VALUES
 	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_replica_record VALUES
-	('cart', 'ada', '[["berlin",1798590544733001]]', '[["berlin",1798590544733001,{"at":"01a2c459bb5c-0000-berlin","value":"soup"}]]', 0, 20686664205384, 82794230177451, 1798590544735, 0);
+	('cart', 'ada', '[["berlin~jPIjMX_d",1798625366905001]]', '[["berlin~jPIjMX_d",1798625366905001,{"at":"01a2c66d137b-0000-berlin","value":"soup"}]]', 0, 20686664205384, 166320866432335, 1798625366912, 0);
 INSERT INTO holdfast.holdfast_saga VALUES
-	(242375559060269, 1798590543564, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798676943564, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(176262856848122, 1798590543569, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, '8b36c920-999f-4c29-a7d1-e835a2e38e1a', 'index', NULL, NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798676943572, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(267011122976326, 1798590543542, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798676943911, 1798590543921, 1798590543796, 1, 'host:25162:3:62d5d748-a2c6', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(71518344440671, 1798590543547, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798590543922, 1798590543796, 1, 'host:25162:3:62d5d748-a2c6', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(134377252069819, 1798590543546, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798590543946, 1798590543796, 1, 'host:25162:3:62d5d748-a2c6', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(30885288481248, 1798590543926, NULL, 134377252069819, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798676943999, 1798590544005, 1798590543987, 1, 'host:25162:3:62d5d748-a2c6', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(236460765509826, 1798590543549, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798590544005, 1798590543796, 1, 'host:25162:3:62d5d748-a2c6', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(159081951726099, 1798590543551, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798590544001, 1798590543796, 1, 'host:25162:3:62d5d748-a2c6', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(101893655510901, 1798590543555, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798647683649, 1798590544019, 1798590543796, 1, 'host:25162:3:62d5d748-a2c6', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(12274453563651, 1798590543553, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798590544019, 1798590543796, 1, 'host:25162:3:62d5d748-a2c6', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(146804609457342, 1798590543537, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798590543796, 1, 'host:25162:3:62d5d748-a2c6', NULL, 1798590544051, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(136983028105844, 1798590543562, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798590543796, 1, 'host:25162:3:62d5d748-a2c6', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
-	(1032717589613, 1798590543557, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798675695914, 1798590544117, 1798590543796, 1, 'host:25162:3:62d5d748-a2c6', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
-	(130442226930555, 1798590544709, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798590544709, NULL, 1798590544709, 1, 'host:25162:9:62d5d748-a2c6', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(248033060752250, 1798590544740, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798590544740, NULL, 1798590544740, 1, 'host:25162:9:62d5d748-a2c6', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
+	(280105004947750, 1798625361710, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798711761710, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(182632124222878, 1798625361725, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, 'c39c3392-d33a-453e-a024-6e9a830bb99f', 'index', NULL, NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798711761740, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(198210675013138, 1798625361571, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798625363206, 1798625362600, 1, 'host:27466:3:2bb699f3-9676', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(256556268109368, 1798625361586, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798625363207, 1798625362600, 1, 'host:27466:3:2bb699f3-9676', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(243251929173677, 1798625361544, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798711763103, 1798625363207, 1798625362600, 1, 'host:27466:3:2bb699f3-9676', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(252786022458154, 1798625361644, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798710840315, 1798625363380, 1798625362600, 1, 'host:27466:3:2bb699f3-9676', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(74671804883482, 1798625361632, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798625363380, 1798625362600, 1, 'host:27466:3:2bb699f3-9676', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(40502166537842, 1798625361562, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798625363394, 1798625362600, 1, 'host:27466:3:2bb699f3-9676', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(252046944749257, 1798625361612, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798625363394, 1798625362600, 1, 'host:27466:3:2bb699f3-9676', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(275526851058886, 1798625361513, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798625362600, 1, 'host:27466:3:2bb699f3-9676', NULL, 1798625363584, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(208366644424698, 1798625363178, NULL, 40502166537842, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798711763615, 1798625363632, 1798625363591, 1, 'host:27466:3:2bb699f3-9676', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(217516853978493, 1798625361697, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798625362600, 1, 'host:27466:3:2bb699f3-9676', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
+	(155446177401062, 1798625361688, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798709373604, 1798625363785, 1798625362600, 1, 'host:27466:3:2bb699f3-9676', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
+	(104368419982848, 1798625366786, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798625366786, NULL, 1798625366786, 1, 'host:27466:9:2bb699f3-9676', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(119501040740443, 1798625366934, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798625366934, NULL, 1798625366934, 1, 'host:27466:9:2bb699f3-9676', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
 INSERT INTO holdfast.holdfast_saga_call VALUES
-	(146804609457342, 1798590543823, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798590543859, NULL),
-	(134377252069819, 1798590543823, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798590543868, NULL),
-	(71518344440671, 1798590543823, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798590543869, NULL),
-	(267011122976326, 1798590543823, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798590543864, NULL),
-	(267011122976326, 1798590543882, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798590543909, NULL),
-	(134377252069819, 1798590543884, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798590543909, NULL),
-	(71518344440671, 1798590543886, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798590543909, NULL),
-	(146804609457342, 1798590543889, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798590543909, NULL),
-	(267011122976326, 1798590543911, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798676943911, 1798590543911, NULL),
-	(134377252069819, 1798590543912, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(236460765509826, 1798590543823, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798590543947, NULL),
-	(159081951726099, 1798590543823, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798590543964, NULL),
-	(12274453563651, 1798590543823, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798590543972, NULL),
-	(101893655510901, 1798590543823, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798590543991, NULL),
-	(159081951726099, 1798590543975, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798590543988, NULL),
-	(236460765509826, 1798590543963, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798590543999, NULL),
-	(146804609457342, 1798590543912, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, NULL, 1798590544043, NULL),
-	(130442226930555, 1798590544717, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(159081951726099, 1798590543990, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(12274453563651, 1798590543985, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798590544017, NULL),
-	(12274453563651, 1798590544018, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(136983028105844, 1798590544046, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798590544060, NULL),
-	(136983028105844, 1798590544061, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798590544061, NULL),
-	(30885288481248, 1798590543999, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798676943999, 1798590543999, NULL),
-	(101893655510901, 1798590543997, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798590544013}', '[{"phase":"do","beganAtMs":1798590544009,"retryAtMs":1798647683649,"endedAtMs":1798590544010,"worker":"host:25162:3:62d5d748-a2c6","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798647683649, NULL, NULL),
-	(1032717589613, 1798590544033, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798590544053, NULL),
-	(1032717589613, 1798590544054, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798590544054, NULL),
-	(1032717589613, 1798590543823, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798590544105}', '[{"phase":"compensate","beganAtMs":1798590544070,"retryAtMs":1798675695914,"endedAtMs":1798590544104,"worker":"host:25162:3:62d5d748-a2c6","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798675695914, 1798590544026, NULL),
-	(136983028105844, 1798590543823, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798590544106}', '[{"phase":"compensate","beganAtMs":1798590544073,"endedAtMs":1798590544106,"worker":"host:25162:3:62d5d748-a2c6","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798590544037, NULL),
-	(130442226930555, 1798590544710, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798590544715, NULL);
+	(275526851058886, 1798625362687, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798625362735, NULL),
+	(198210675013138, 1798625362687, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798625362794, NULL),
+	(40502166537842, 1798625362687, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798625362810, NULL),
+	(256556268109368, 1798625362687, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798625362822, NULL),
+	(243251929173677, 1798625362687, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798625362832, NULL),
+	(252046944749257, 1798625362687, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798625362901, NULL),
+	(74671804883482, 1798625362687, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798625363028, NULL),
+	(252786022458154, 1798625362687, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798625363040, NULL),
+	(275526851058886, 1798625362895, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798625363075, NULL),
+	(198210675013138, 1798625362914, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798625363075, NULL),
+	(40502166537842, 1798625362919, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798625363075, NULL),
+	(256556268109368, 1798625362949, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798625363075, NULL),
+	(243251929173677, 1798625362967, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798625363075, NULL),
+	(155446177401062, 1798625362687, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798625363735}', '[{"phase":"compensate","beganAtMs":1798625363488,"retryAtMs":1798709373604,"endedAtMs":1798625363729,"worker":"host:27466:3:2bb699f3-9676","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798709373604, 1798625363041, NULL),
+	(217516853978493, 1798625362687, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798625363737}', '[{"phase":"compensate","beganAtMs":1798625363488,"endedAtMs":1798625363737,"worker":"host:27466:3:2bb699f3-9676","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798625363055, NULL),
+	(40502166537842, 1798625363103, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(243251929173677, 1798625363103, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798711763103, 1798625363103, NULL),
+	(252046944749257, 1798625363040, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798625363357, NULL),
+	(252786022458154, 1798625363176, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798625363274}', '[{"phase":"do","beganAtMs":1798625363263,"retryAtMs":1798710840315,"endedAtMs":1798625363264,"worker":"host:27466:3:2bb699f3-9676","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798710840315, NULL, NULL),
+	(74671804883482, 1798625363159, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798625363275, NULL),
+	(155446177401062, 1798625363177, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798625363275, NULL),
+	(217516853978493, 1798625363190, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798625363275, NULL),
+	(74671804883482, 1798625363290, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(155446177401062, 1798625363289, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798625363289, NULL),
+	(217516853978493, 1798625363290, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798625363290, NULL),
+	(252046944749257, 1798625363358, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(275526851058886, 1798625363103, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, NULL, 1798625363564, NULL),
+	(208366644424698, 1798625363615, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798711763615, 1798625363615, NULL),
+	(104368419982848, 1798625366795, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798625366812, NULL),
+	(104368419982848, 1798625366828, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_saga_runner VALUES
-	('checkout', '', NULL, '{"concurrencyPerWorker":10}'),
-	('child', '', NULL, '{"concurrencyPerWorker":10}'),
-	('index', '', NULL, '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
-	('report', '', 'schedule', '{"concurrencyPerWorker":10}'),
-	('checkout', 'host:25162:9:62d5d748-a2c6', NULL, '{"concurrencyPerWorker":10}'),
-	('child', 'host:25162:9:62d5d748-a2c6', NULL, '{"concurrencyPerWorker":10}'),
-	('index', 'host:25162:9:62d5d748-a2c6', NULL, '{"concurrencyPerWorker":10,"rate":{"limit":1,"perMs":1000}}'),
-	('report', 'host:25162:9:62d5d748-a2c6', 'schedule', '{"concurrencyPerWorker":10}');
+	('checkout', '', NULL, '{"concurrencyPerWorker":100}'),
+	('child', '', NULL, '{"concurrencyPerWorker":100}'),
+	('index', '', NULL, '{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}'),
+	('report', '', 'schedule', '{"concurrencyPerWorker":100}'),
+	('checkout', 'host:27466:9:2bb699f3-9676', NULL, '{"concurrencyPerWorker":100}'),
+	('child', 'host:27466:9:2bb699f3-9676', NULL, '{"concurrencyPerWorker":100}'),
+	('index', 'host:27466:9:2bb699f3-9676', NULL, '{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}'),
+	('report', 'host:27466:9:2bb699f3-9676', 'schedule', '{"concurrencyPerWorker":100}');
 INSERT INTO holdfast.holdfast_saga_schedule VALUES
-	('report', 1798590543756, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:25162:9:62d5d748-a2c6","isFunction":true}]', NULL, NULL, 1798599600000, NULL, 1, NULL, NULL, NULL);
+	('report', 1798625362547, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:27466:9:2bb699f3-9676","isFunction":true}]', NULL, NULL, 1798686000000, NULL, 1, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_saga_signal VALUES
-	(1798590544742277, 'signalled', 236460765509826, 'checkout', 'approved', '9a1e2b4a-9b5f-4736-8f23-c50f91350d38', 'null', 1798590544742, NULL),
-	(1798590544745400, 'cancelled', 12274453563651, 'checkout', '/cancel', '80e10554-ff8d-47e3-9cd4-5c4bd7393d98', NULL, 1798590544745, NULL);
+	(1798625366943809, 'signalled', 256556268109368, 'checkout', 'approved', 'ce0db63b-3d3c-4807-84cf-032147daa432', 'null', 1798625366944, NULL),
+	(1798625366954320, 'cancelled', 74671804883482, 'checkout', '/cancel', '37264869-aa5c-468e-9e17-5857cc889df4', NULL, 1798625366954, NULL);
 INSERT INTO holdfast.holdfast_schema VALUES
 	(1, 1, 1);
 INSERT INTO holdfast.holdfast_two_phase VALUES
-	('30e0492fb767f08a906aa963', '39d38bc338cd2de3', 'commit', '{"bank":"7724887556523188836/5"}', '64028a99-9840-40fd-9b7d-a5ec0dd742a0', 1798590544415, 1798590544422, 1798590544439, NULL, 957, 315360000000),
-	('ab654582aa79634b16cbe5bc', '39d38bc338cd2de3', 'commit', '{"bank":"7724887556523188836/5"}', '64028a99-9840-40fd-9b7d-a5ec0dd742a0', 1798590544462, 1798590544465, NULL, NULL, 961, 315360000000);
+	('0b8e4985b075fa1f15b9cc8e', '00fae99877bb8079', 'commit', '{"bank":"7725037084554898426/5"}', 'f235643c-5e6a-40ea-9ced-dea371409a29', 1798625365298, 1798625365370, 1798625365484, NULL, 966, 315360000000),
+	('3fcd455da2408b3307181377', '00fae99877bb8079', 'commit', '{"bank":"7725037084554898426/5"}', 'f235643c-5e6a-40ea-9ced-dea371409a29', 1798625365572, 1798625365593, NULL, NULL, 970, 315360000000);
 INSERT INTO holdfast.holdfast_two_phase_log VALUES
-	('default', '39d38bc338cd2de3', '{"shop":"7724887556523188836/5 2744388 7724887556523188836/5 2744388","bank":"7724887556523188836/5 2744388 7724887556523188836/5 2744388"}', 0);
+	('default', '00fae99877bb8079', '{"shop":"7725037084554898426/5 19029566 7725037084554898426/5 19029566","bank":"7725037084554898426/5 19029566 7725037084554898426/5 19029566"}', 0);
 INSERT INTO holdfast.holdfast_two_phase_receipt VALUES
-	('39d38bc338cd2de3', 'bank', 1798590544415, '30e0492fb767f08a906aa963');
+	('00fae99877bb8079', 'bank', 1798625365298, '0b8e4985b075fa1f15b9cc8e');
 INSERT INTO public.effect VALUES
 	('request', ''),
 	('completed reserve', ''),
-	('sleeping reserve', ''),
-	('parent reserve', ''),
 	('waiting reserve', ''),
+	('parent reserve', ''),
 	('signalled reserve', ''),
+	('sleeping reserve', ''),
 	('asking reserve', ''),
 	('cancelled reserve', ''),
 	('retrying reserve', ''),
@@ -1120,14 +1120,14 @@ INSERT INTO public.effect VALUES
 	('stuck reserve', ''),
 	('completed ship', ''),
 	('billing handled', ''),
-	('asking cook', '["replies","asking~1ke18molqr","cook"]'),
-	('cancelled cook', '["replies","cancelled~4cmt0qgar","cook"]'),
+	('cancelled cook', '["replies","cancelled~qgvr4npqy","cook"]'),
+	('asking cook', '["replies","asking~2hccrn8ssp","cook"]'),
 	('transfer finished credit', ''),
 	('transfer finished debit', ''),
 	('transfer decided credit', ''),
 	('crashed reserve', ''),
-	('given', '{"key":"06745734-391c-80b4-b4db-993dddde1a2b","context":"EtB9RYRIHuKtWhbV.W1siYmVybGluIiwxNzk4NTkwNTQ0NzMzMDAxXV0","id":"7825488622542424286","token":"1798590544487000"}');
-SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798590542760811, true);
+	('given', '{"key":"032a1ed9-7b39-8284-b029-7d91e31e268d","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufmpQSWpNWF9kIiwxNzk4NjI1MzY2OTA1MDAxXV0","id":"7825488622542424286","token":"1798625365685000"}');
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798625359045989, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_later_id_seq', 1, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_sequence_seq', 8, true);
 ALTER TABLE ONLY holdfast.holdfast_audit
@@ -1256,13 +1256,21 @@ CREATE INDEX holdfast_saga_dedup_key ON holdfast.holdfast_saga USING btree (dedu
 CREATE INDEX holdfast_saga_ended ON holdfast.holdfast_saga USING btree (ended_at_ms) WHERE (ended_at_ms IS NOT NULL);
 CREATE INDEX holdfast_saga_expiry ON holdfast.holdfast_saga USING btree ((((ended_at_ms +
 CASE
-    WHEN (cause IS NULL) THEN retention_ms
+    WHEN (cause IS NULL) THEN
+    CASE
+        WHEN ((kind = 'job'::text) AND (retention_ms = 86400000) AND (phase <> 'completed'::text)) THEN '2592000000'::bigint
+        ELSE retention_ms
+    END
     WHEN (failure_retention_ms IS NOT NULL) THEN failure_retention_ms
     WHEN (retention_ms > '2592000000'::bigint) THEN retention_ms
     ELSE '2592000000'::bigint
 END) + kept_ms))) WHERE (((ended_at_ms +
 CASE
-    WHEN (cause IS NULL) THEN retention_ms
+    WHEN (cause IS NULL) THEN
+    CASE
+        WHEN ((kind = 'job'::text) AND (retention_ms = 86400000) AND (phase <> 'completed'::text)) THEN '2592000000'::bigint
+        ELSE retention_ms
+    END
     WHEN (failure_retention_ms IS NOT NULL) THEN failure_retention_ms
     WHEN (retention_ms > '2592000000'::bigint) THEN retention_ms
     ELSE '2592000000'::bigint
@@ -1293,13 +1301,13 @@ CREATE INDEX holdfast_two_phase_finished ON holdfast.holdfast_two_phase USING bt
 CREATE INDEX holdfast_two_phase_open ON holdfast.holdfast_two_phase USING btree (log, begun_at_ms, id) WHERE (finished_at_ms IS NULL);
 CREATE TRIGGER holdfast_count AFTER INSERT OR DELETE OR UPDATE ON holdfast.holdfast_replica_record FOR EACH ROW EXECUTE FUNCTION holdfast.holdfast_replica_count();
 CREATE TRIGGER holdfast_count_all AFTER TRUNCATE ON holdfast.holdfast_replica_record FOR EACH STATEMENT EXECUTE FUNCTION holdfast.holdfast_replica_count();
-UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7724887556523188836/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
+UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7725037084554898426/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
 COMMIT;
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer decided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(39d38bc338cd2de3,bank,1798590544462,ab654582aa79634b16cbe5bc)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:39d38bc338cd2de3:ab654582aa79634b16cbe5bc:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(00fae99877bb8079,bank,1798625365572,3fcd455da2408b3307181377)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:00fae99877bb8079:3fcd455da2408b3307181377:bank';
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer undecided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(39d38bc338cd2de3,bank,1798590544465,2f914385bd2451edea437f36)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:39d38bc338cd2de3:2f914385bd2451edea437f36:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(00fae99877bb8079,bank,1798625365586,3d584338ae31dcfa6eaee35f)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:00fae99877bb8079:3d584338ae31dcfa6eaee35f:bank';
