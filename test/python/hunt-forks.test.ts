@@ -1,7 +1,7 @@
 /** Runs `holdfast hunt` on tests in Python, without a server. */
 import { execFileSync } from 'node:child_process'
 import { expect, it } from 'vitest'
-import type { HuntFinding } from '../../packages/devtools/src/hunt/finding.ts'
+import type { HuntFinding } from '../../packages/devtools/src/hunt/search/findings/finding.ts'
 import { expectFourRaces, QUICK, shop } from '../../packages/devtools/test/cli/hunt/shops.ts'
 import { python } from './python.ts'
 

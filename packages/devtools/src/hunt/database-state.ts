@@ -194,3 +194,30 @@ export function bareName(qualified: string): string {
   const [, quoted, plain = ''] = /\.(?:"((?:[^"]|"")*)"|([^."]*))$/.exec(qualified) ?? []
   return quoted?.replaceAll('""', '"') ?? plain
 }
+
+export function rowsOnlyIn(
+  state: DatabaseState,
+  other: DatabaseState,
+  table: string,
+): TableState['rows'][number][] {
+  const [own = [], others = []] = [state.tables[table]?.rows, other.tables[table]?.rows]
+  return own === others ? [] : minus(own, others)
+}
+
+/** Duplicates count: [x, x, y] minus [x] is [x, y]. */
+export function minus<T>(a: readonly T[], b: readonly T[]): T[] {
+  const left = new Map<string, number>()
+  for (const key of b.map((one) => JSON.stringify(one))) left.set(key, (left.get(key) ?? 0) + 1)
+  return a.filter((one) => {
+    const key = JSON.stringify(one)
+    const count = left.get(key) ?? 0
+    left.set(key, count - 1)
+    return count <= 0
+  })
+}
+
+export function changedTables(a: DatabaseState, b: DatabaseState): string[] {
+  return Object.keys(a.tables).filter(
+    (name) => rowsOnlyIn(a, b, name).length + rowsOnlyIn(b, a, name).length > 0,
+  )
+}

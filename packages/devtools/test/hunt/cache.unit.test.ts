@@ -1,8 +1,8 @@
 import { writeFileSync } from 'node:fs'
 import { expect, it, onTestFinished } from 'vitest'
 import { tempFolder } from '#support/files'
-import { HuntCache } from '../../src/hunt/cache.ts'
-import type { Conflict } from '../../src/hunt/conflicts/conflicts.ts'
+import type { Conflict } from '../../src/hunt/plan/conflicts.ts'
+import { HuntCache } from '../../src/hunt/search/cache.ts'
 import { loadSqlParser } from '../../src/sql/parser.ts'
 
 const conflictOf = (call: object) =>

@@ -1,8 +1,8 @@
 import { beforeAll, expect, it } from 'vitest'
-import { conflictsOf } from '../../src/hunt/conflicts/conflicts.ts'
-import { ConflictNames } from '../../src/hunt/conflicts/names.ts'
-import { labelOf } from '../../src/hunt/label.ts'
 import type { RecordedCall } from '../../src/hunt/model.ts'
+import { conflictsOf } from '../../src/hunt/plan/conflicts.ts'
+import { ConflictNames } from '../../src/hunt/plan/names.ts'
+import { labelOf } from '../../src/hunt/record/label.ts'
 import { EMPTY_CATALOG } from '../../src/sql/catalog.ts'
 import { loadSqlParser } from '../../src/sql/parser.ts'
 

@@ -1,8 +1,8 @@
 /** A half-done request whose confirmation goes wrong must not count as clean. */
 import { expect, it } from 'vitest'
-import { checkForCrash } from '../../src/hunt/crash/finding.ts'
 import type { RecordedCall } from '../../src/hunt/model.ts'
 import type { CrashVerdict } from '../../src/hunt/search/crash-check.ts'
+import { checkForCrash } from '../../src/hunt/search/crash-finding.ts'
 
 const call: RecordedCall = {
   id: 0,

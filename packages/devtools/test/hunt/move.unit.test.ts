@@ -1,5 +1,5 @@
 import { beforeAll, expect, it } from 'vitest'
-import { moved, type ObservedCall } from '../../src/hunt/move.ts'
+import { moved, type ObservedCall } from '../../src/hunt/plan/move.ts'
 import { loadSqlParser } from '../../src/sql/parser.ts'
 
 beforeAll(loadSqlParser)

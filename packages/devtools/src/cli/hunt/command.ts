@@ -1,30 +1,34 @@
 import { join } from 'node:path'
 import { plural } from 'holdfast/internal'
 import { type Command, EXIT, hasFlag, textValue, usageError, wholeNumber } from 'holdfast/internal/cli'
-import { ACCEPTED_FILE, addAccepted, readAccepted } from '../../hunt/accepted.ts'
-import { type ConflictResult, HuntCache } from '../../hunt/cache.ts'
-import { Confirmation, type ConfirmOptions, type RunCounts } from '../../hunt/confirm.ts'
-import { conflictsOf } from '../../hunt/conflicts/conflicts.ts'
-import { ConflictNames } from '../../hunt/conflicts/names.ts'
-import { type Suspect, suspectsOf } from '../../hunt/conflicts/suspects.ts'
-import { crashSuspects } from '../../hunt/crash/suspects.ts'
-import { gapsOf } from '../../hunt/gaps.ts'
-import { type HuntRecording, recordRun, TOO_LONG } from '../../hunt/record.ts'
+import { conflictsOf } from '../../hunt/plan/conflicts.ts'
+import { crashSuspects } from '../../hunt/plan/crash-suspects.ts'
+import { ConflictNames } from '../../hunt/plan/names.ts'
+import { type Suspect, suspectsOf } from '../../hunt/plan/suspects.ts'
+import { usesOf } from '../../hunt/plan/uses.ts'
+import { type HuntRecording, recordRun, TOO_LONG } from '../../hunt/record/record.ts'
 import { coverageOf } from '../../hunt/report/coverage.ts'
+import { gapsOf } from '../../hunt/report/gaps.ts'
 import {
   conflictResultsOf,
-  fails,
   failuresOf,
   findingsOf,
   type HuntReport,
   isComplete,
   pairText,
   remarksOf,
-  standingOf,
   unsearchedOf,
 } from '../../hunt/report/report.ts'
 import { findingLines, summaryLines } from '../../hunt/report/terminal.ts'
-import { usesOf } from '../../hunt/uses.ts'
+import { type ConflictResult, HuntCache } from '../../hunt/search/cache.ts'
+import { Confirmation, type ConfirmOptions, type RunCounts } from '../../hunt/search/confirm.ts'
+import {
+  ACCEPTED_FILE,
+  addAccepted,
+  fails,
+  readAccepted,
+  standingOf,
+} from '../../hunt/search/findings/accepted.ts'
 import { Progress, secondsNeeded } from './progress.ts'
 import { type HuntSession, withProject } from './with-project.ts'
 import { writeReports } from './write-reports.ts'

@@ -1,8 +1,8 @@
 /** Tells the user where a hunt stands. A terminal gets one bar that is redrawn, and a log gets a line now and then. */
 import { oneLine, plural } from 'holdfast/internal'
-import type { SearchProgress } from '../../hunt/confirm.ts'
-import type { Suspect } from '../../hunt/conflicts/suspects.ts'
+import type { Suspect } from '../../hunt/plan/suspects.ts'
 import { wrapped } from '../../hunt/report/terminal.ts'
+import type { SearchProgress } from '../../hunt/search/confirm.ts'
 
 const BAR_WIDTH = 20
 const LOG_INTERVAL_S = 5

@@ -13,7 +13,7 @@ import {
   usageError,
   wholeNumber,
 } from 'holdfast/internal/cli'
-import { isRecordedRace } from '../../hunt/race-file.ts'
+import { isRecordedRace } from '../../hunt/search/findings/race-file.ts'
 import { decodeSchedule, explore, type Race, type RaceOptions, raceHtml } from '../../race/index.ts'
 import { exitIfEventLoopBlocks } from '../../race/scheduler/watchdog.ts'
 import { guardDatabases } from '../database/guard-database.ts'

@@ -1,8 +1,9 @@
 /** Says which of the recorded calls were searched, and why the others were not. Pure. */
-import type { ConflictResult } from '../cache.ts'
-import { grouped, kindOf } from '../calls.ts'
-import type { Conflict } from '../conflicts/conflicts.ts'
+
 import type { RecordedCall } from '../model.ts'
+import type { Conflict } from '../plan/conflicts.ts'
+import { grouped, kindOf } from '../record/calls.ts'
+import type { ConflictResult } from '../search/cache.ts'
 
 export interface CallCoverage {
   readonly name: string

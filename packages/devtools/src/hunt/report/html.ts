@@ -1,14 +1,14 @@
 /** Renders the results of a hunt as one page that loads nothing, with the colors and type of the studio. Pure. */
 import { plural } from 'holdfast/internal'
 import { cut, escapeText as escaped } from '../../race/report/escape-text.ts'
-import { type HuntFinding, summaryOf } from '../finding.ts'
+import { fails, type Standing } from '../search/findings/accepted.ts'
+import { type HuntFinding, summaryOf } from '../search/findings/finding.ts'
 import {
   acceptedGapsOf,
   acceptGapsCommand,
   countTexts,
   coverageTexts,
   explanationOf,
-  fails,
   findingsOf,
   type HuntReport,
   isComplete,
@@ -17,7 +17,6 @@ import {
   pairText,
   reasonsOf,
   remarksOf,
-  type Standing,
   unsearchedOf,
   verdictOf,
 } from './report.ts'

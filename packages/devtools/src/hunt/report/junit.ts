@@ -1,17 +1,16 @@
 import { oneLine } from 'holdfast/internal'
 import { escapeText } from '../../race/report/escape-text.ts'
-import { summaryOf } from '../finding.ts'
+import { fails, standingOf } from '../search/findings/accepted.ts'
+import { summaryOf } from '../search/findings/finding.ts'
 import {
   byPair,
   coverageNotes,
-  fails,
   failuresOf,
   gapText,
   type HuntReport,
   isAllApart,
   pairText,
   type ReportedResult,
-  standingOf,
 } from './report.ts'
 import { raceLines } from './terminal.ts'
 

@@ -3,12 +3,12 @@
 import { dirname } from 'node:path'
 import { oneLine, plural } from 'holdfast/internal'
 import { byHarm, type Harm } from '../../race/oracle/harm.ts'
-import type { Accepted } from '../accepted.ts'
-import type { ConflictResult } from '../cache.ts'
-import { grouped } from '../calls.ts'
-import { CRASH } from '../crash/suspects.ts'
-import type { HuntFinding } from '../finding.ts'
 import type { Gap } from '../model.ts'
+import { CRASH } from '../plan/crash-suspects.ts'
+import { grouped } from '../record/calls.ts'
+import type { ConflictResult } from '../search/cache.ts'
+import { type Accepted, type Standing, standingOf } from '../search/findings/accepted.ts'
+import type { HuntFinding } from '../search/findings/finding.ts'
 import { type CallCoverage, STATES } from './coverage.ts'
 
 /** The result of a conflict, or of a check for crashes. */
@@ -33,21 +33,6 @@ export interface HuntReport {
   readonly accepted: Accepted
   /** The path of the file that accepts findings. */
   readonly acceptedFile: string
-}
-
-/** Only `race` and `half done` make the command fail. */
-export type Standing = 'race' | 'half done' | 'accepted' | 'note'
-
-export function standingOf(
-  { id, harm, anomaly }: Pick<HuntFinding, 'id' | 'harm' | 'anomaly'>,
-  accepted: Accepted,
-): Standing {
-  if (accepted.has(id)) return 'accepted'
-  return anomaly === 'half done' ? anomaly : harm === 'body' ? 'note' : 'race'
-}
-
-export function fails(standing: Standing): boolean {
-  return standing === 'race' || standing === 'half done'
 }
 
 export function failuresOf(report: HuntReport): HuntFinding[] {

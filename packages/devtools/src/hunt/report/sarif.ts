@@ -3,7 +3,7 @@
  * @see https://docs.oasis-open.org/sarif/sarif/v2.1.0/sarif-v2.1.0.html
  */
 import { join } from 'node:path'
-import { type HuntFinding, type ShownStep, shownSteps, summaryOf } from '../finding.ts'
+import { type HuntFinding, type ShownStep, shownSteps, summaryOf } from '../search/findings/finding.ts'
 import {
   coverageNotes,
   explanationOf,

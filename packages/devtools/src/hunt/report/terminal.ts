@@ -2,8 +2,8 @@
 
 import { oneLine, plural } from 'holdfast/internal'
 import { cut } from '../../race/report/escape-text.ts'
-import { type HuntFinding, shownSteps } from '../finding.ts'
 import { ONE_PROCESS } from '../model.ts'
+import { type HuntFinding, shownSteps } from '../search/findings/finding.ts'
 import {
   acceptedGapsOf,
   acceptGapsCommand,

@@ -19,7 +19,7 @@ import type { ProxyHandler } from '../proxy/proxy.ts'
 import type { WireResult } from '../proxy/results.ts'
 import type { Group, Note, Session } from '../proxy/session.ts'
 import { statementOf, type WireStatement } from '../proxy/statements.ts'
-import { WriteLog } from '../write-log.ts'
+import { WriteLog } from '../record/write-log.ts'
 import { Treatment, withoutTestSavepoint } from './treatment.ts'
 
 /** One request in one schedule. */

@@ -8,7 +8,7 @@ import { differenceOf, GENERATED } from '../../race/oracle/difference.ts'
 import { learnNoise } from '../../race/oracle/learn-noise.ts'
 import { Noise, outcomeOf, type Snapshot } from '../../race/oracle/noise.ts'
 import type { SnapshotRow } from '../../race/oracle/outcome.ts'
-import type { DatabaseState, TableState } from '../database-state.ts'
+import { changedTables, type DatabaseState, rowsOnlyIn, type TableState } from '../database-state.ts'
 
 /** One inserted or deleted row, or one updated column. */
 export interface Change {
@@ -17,8 +17,6 @@ export interface Change {
   readonly table: string
   readonly values: string
 }
-
-type Row = TableState['rows'][number]
 
 /** Matches dates, and numbers that may be seconds, milliseconds or microseconds since 1970. */
 const TIME = /\d{4}-\d\d-\d\d(?:[T ]\d\d:\d\d[\d:.]*(?:Z|[+-][\d:]+)?)?|\b(\d{10})(?:\d{3}){0,2}(?:\.\d+)?\b/g
@@ -80,29 +78,6 @@ export class Effects {
     )
     return { rows, returned: [], errors: [], period: { fromMs: this.#atMs, toMs: this.#atMs, aheadMs: 0 } }
   }
-}
-
-export function rowsOnlyIn(state: DatabaseState, other: DatabaseState, table: string): Row[] {
-  const [own = [], others = []] = [state.tables[table]?.rows, other.tables[table]?.rows]
-  return own === others ? [] : minus(own, others)
-}
-
-/** Duplicates count: [x, x, y] minus [x] is [x, y]. */
-export function minus<T>(a: readonly T[], b: readonly T[]): T[] {
-  const left = new Map<string, number>()
-  for (const key of b.map((one) => JSON.stringify(one))) left.set(key, (left.get(key) ?? 0) + 1)
-  return a.filter((one) => {
-    const key = JSON.stringify(one)
-    const count = left.get(key) ?? 0
-    left.set(key, count - 1)
-    return count <= 0
-  })
-}
-
-export function changedTables(a: DatabaseState, b: DatabaseState): string[] {
-  return Object.keys(a.tables).filter(
-    (name) => rowsOnlyIn(a, b, name).length + rowsOnlyIn(b, a, name).length > 0,
-  )
 }
 
 /**

@@ -11,19 +11,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { HoldfastError, messageOf, plural } from 'holdfast/internal'
 import { isTracing } from '../../race/scheduler/call-stacks.ts'
 import { loadSqlParser } from '../../sql/parser.ts'
-import type { AdapterChannel } from '../channel.ts'
-import { Clones } from '../clones.ts'
 import type { DatabaseState } from '../database-state.ts'
-import {
-  consentError,
-  freePort,
-  type Launched,
-  launch,
-  orUndefinedAfter,
-  type Project,
-  untilListening,
-} from '../launch.ts'
-import type { Observe } from '../minimize.ts'
 import {
   type Action,
   type CrashScenario,
@@ -39,13 +27,25 @@ import {
   type UsedDatabase,
 } from '../model.ts'
 import { send } from '../protocols/send.ts'
+import { Clones } from '../proxy/clones.ts'
 import { withClient } from '../proxy/upstream.ts'
-import { RowReader } from '../recorded-rows.ts'
-import { type Secrets, secretsIn, secretsInFiles } from '../secrets.ts'
+import type { AdapterChannel } from '../record/channel.ts'
+import {
+  consentError,
+  freePort,
+  type Launched,
+  launch,
+  orUndefinedAfter,
+  type Project,
+  untilListening,
+} from '../record/launch.ts'
+import { RowReader } from '../record/recorded-rows.ts'
+import { type Secrets, secretsIn, secretsInFiles } from '../record/secrets.ts'
 import { POLLER_MS } from './copy.ts'
 import type { CrashVerdict } from './crash-check.ts'
 import { ForkedTests } from './forks.ts'
 import { Lanes } from './lanes.ts'
+import type { Observe } from './minimize.ts'
 import type { Search } from './search.ts'
 import { Searcher, type Server } from './searcher.ts'
 

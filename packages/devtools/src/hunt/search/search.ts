@@ -1,6 +1,6 @@
 import type { RaceFinding, RaceOptions } from '../../race/index.ts'
-import type { Split } from '../conflicts/splits.ts'
 import type { HuntScenario } from '../model.ts'
+import type { Split } from '../plan/splits.ts'
 
 /** The search of two actions. */
 export interface Search {

@@ -17,10 +17,7 @@ import { realNow, wallClock } from '../../race/scheduler/real-time.ts'
 import type { Exploration } from '../../race/search/explorer.ts'
 import { CACHE_MS } from '../../race/search/schedule-runner.ts'
 import { accessesOf } from '../../sql/accesses.ts'
-import { issuedBy, withRenewedCredentials } from '../credentials.ts'
 import { type DatabaseState, type TableCache, writeDatabaseState } from '../database-state.ts'
-import { findingsIn, withHarmlessRemovals } from '../finding.ts'
-import { imageAfter } from '../images.ts'
 import {
   type Action,
   type CrashScenario,
@@ -31,14 +28,17 @@ import {
   type PairVerdict,
   type RemedySearch,
 } from '../model.ts'
+import { imageAfter } from '../plan/images.ts'
+import { usesOf } from '../plan/uses.ts'
 import type { Response } from '../protocols/send.ts'
 import { connectTo, storeOf } from '../proxy/upstream.ts'
-import { RowReader } from '../recorded-rows.ts'
-import { usesOf } from '../uses.ts'
+import { issuedBy, withRenewedCredentials } from '../record/credentials.ts'
+import { RowReader } from '../record/recorded-rows.ts'
 import { plainResponse, plainRow } from './compared.ts'
 import type { Copy } from './copy.ts'
 import { type CrashVerdict, checkCrash } from './crash-check.ts'
 import { Replayer } from './crash-replayer.ts'
+import { findingsIn, withHarmlessRemovals } from './findings/finding.ts'
 import { type Declined, observe, type PreparedRace, rehearse, unknown } from './rehearse.ts'
 import { type Explored, firstRemedy, LIKELY_SCHEDULES, withAllRemedies } from './remedies.ts'
 import { type Explore, type RunPair, STALL_MS, withRuns } from './runs.ts'

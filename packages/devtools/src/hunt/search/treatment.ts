@@ -4,7 +4,7 @@ import { hasSqlState } from '../../race/refusal.ts'
 import type { Task } from '../../race/scheduler/task.ts'
 import { analyze } from '../../sql/analyze.ts'
 import { replaceStatements } from '../../sql/rewrite.ts'
-import { NO_OPERATION } from '../clones.ts'
+import { NO_OPERATION } from '../proxy/clones.ts'
 import type { Session } from '../proxy/session.ts'
 import type { WireStatement } from '../proxy/statements.ts'
 

@@ -6,7 +6,7 @@ import { type AddressInfo, createServer as createTcpServer } from 'node:net'
 import pg from 'pg'
 import { expect, it, onTestFinished } from 'vitest'
 
-import type { HuntFinding } from '../../../src/hunt/finding.ts'
+import type { HuntFinding } from '../../../src/hunt/search/findings/finding.ts'
 import { project } from './project.ts'
 
 const clonesOf = (pid?: number) =>

@@ -4,7 +4,7 @@
  */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { expect, it } from 'vitest'
-import type { HuntFinding } from '../../../src/hunt/finding.ts'
+import type { HuntFinding } from '../../../src/hunt/search/findings/finding.ts'
 import { project } from './project.ts'
 import { QUICK } from './shops.ts'
 

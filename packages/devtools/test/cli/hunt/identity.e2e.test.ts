@@ -1,7 +1,7 @@
 /** An acceptance follows its race through unrelated changes, and covers no other race. */
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { expect, it } from 'vitest'
-import type { HuntFinding } from '../../../src/hunt/finding.ts'
+import type { HuntFinding } from '../../../src/hunt/search/findings/finding.ts'
 import { application } from './project.ts'
 
 const SCHEMA = 'create table page as select 1 as id, 0 as views, 0 as credit'

@@ -7,7 +7,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { type AddressInfo, connect, createServer } from 'node:net'
 import { text } from 'node:stream/consumers'
 import { expect, it } from 'vitest'
-import type { HuntFinding } from '../../../src/hunt/finding.ts'
+import type { HuntFinding } from '../../../src/hunt/search/findings/finding.ts'
 import { application } from './project.ts'
 import { expectFourRaces, paymentStub, QUICK, shop } from './shops.ts'
 

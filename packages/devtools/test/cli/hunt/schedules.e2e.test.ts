@@ -4,8 +4,8 @@
  */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { expect, it } from 'vitest'
-import type { RunCounts } from '../../../src/hunt/confirm.ts'
-import type { HuntFinding } from '../../../src/hunt/finding.ts'
+import type { RunCounts } from '../../../src/hunt/search/confirm.ts'
+import type { HuntFinding } from '../../../src/hunt/search/findings/finding.ts'
 import { application, BANK } from './project.ts'
 
 const WITHDRAW = `const [{ balance }] = await q('select balance from account')

@@ -3,7 +3,7 @@
  * @module-tag slow
  */
 import { expect, it } from 'vitest'
-import type { HuntFinding } from '../../../src/hunt/finding.ts'
+import type { HuntFinding } from '../../../src/hunt/search/findings/finding.ts'
 import { application } from './project.ts'
 
 /** `@` stands for a separate table, so that the routes do not race with each other. */

@@ -2,7 +2,7 @@
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { buildSync } from 'esbuild'
 import { expect, it } from 'vitest'
-import type { HuntFinding } from '../../../src/hunt/finding.ts'
+import type { HuntFinding } from '../../../src/hunt/search/findings/finding.ts'
 import { application } from './project.ts'
 
 const lines = (findings: readonly HuntFinding[]) =>

@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net'
-import type { AdapterChannel } from '../../channel.ts'
 import type { AdapterSettings } from '../../model.ts'
 import type { Note } from '../../proxy/session.ts'
+import type { AdapterChannel } from '../../record/channel.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: the adapter wraps methods with many different signatures
 export type Any = any

@@ -6,8 +6,8 @@ import { ChildProcess } from 'node:child_process'
 import { connect } from 'node:net'
 import { relative } from 'node:path'
 import { isMainThread } from 'node:worker_threads'
-import { AdapterChannel } from '../../channel.ts'
 import { type AdapterSettings, SETTINGS_VARIABLE, type StopCondition } from '../../model.ts'
+import { AdapterChannel } from '../../record/channel.ts'
 import { type Adapter, type Any, wrap } from './adapter.ts'
 import { lengthenTestTimeouts } from './test-timeouts.ts'
 
@@ -20,7 +20,7 @@ if (settingsJson !== undefined && mayRunTests) {
   // Exit when the `holdfast` process exits, so that this process is not left running.
   socket.on('close', () => process.kill(process.pid, 'SIGKILL'))
   const handlers: Adapter['handlers'] = {
-    secrets: async () => (await import('../../secrets.ts')).secretsIn(process.env),
+    secrets: async () => (await import('../../record/secrets.ts')).secretsIn(process.env),
   }
   const [, main = ''] = process.argv
   const testFile = (): string | undefined => (globalThis as Any).__vitest_worker__?.filepath

@@ -6,7 +6,7 @@ import { callStack, isTracing, traceCallStacks } from '../../../race/scheduler/c
 import type { CallStart } from '../../model.ts'
 import { hooks, OPERATION } from '../../operation.ts'
 import { isAsset, requestOf } from '../../protocols/requests.ts'
-import type { AdapterEnd } from '../../record.ts'
+import type { AdapterEnd } from '../../record/record.ts'
 import { type Adapter, wrap } from './adapter.ts'
 import { watchHono } from './hono.ts'
 import { remoteDriverIn, watchNativeDrivers } from './other-drivers.ts'

@@ -1,0 +1,76 @@
+/** Chooses the recorded requests to check for crashes, and what each check needs from the recording. Pure. */
+
+import { changedTables, type DatabaseState, rowsOnlyIn } from '../database-state.ts'
+import type { CrashScenario, RecordedCall } from '../model.ts'
+import { grouped, kindOf, pathOf, varied } from '../record/calls.ts'
+import type { Conflict } from './conflicts.ts'
+import { actionOf } from './scenario.ts'
+
+/** A request with several commits is searched like a conflict, with this as its rival. */
+export const CRASH = 'a crash'
+
+/** How many requests of a kind are checked. The first user of a test may never sign in. */
+const CALLS_MAX = 6
+const LATER_MAX = 30
+const CREDENTIAL_HEADER = /cookie|authorization|token/
+const MIN_TOKEN_LENGTH = 16
+
+export function crashSuspects(calls: readonly RecordedCall[]): Conflict[] {
+  const suspects = calls.filter(({ request, status, commits }) => request && status < 400 && commits > 1)
+  return [...grouped(suspects, kindOf)].map(([kind, all]) => ({
+    id: `crash ${kind}`,
+    relation: 'crash',
+    suspicion: 'writes twice',
+    pair: [all[0]?.name ?? '', CRASH],
+    routes: [...new Set(all.map(({ name }) => name))],
+    examples: varied(all, pathOf, CALLS_MAX).map((call) => [call, call]),
+  }))
+}
+
+export function crashScenarioOf(call: RecordedCall, calls: readonly RecordedCall[]): CrashScenario {
+  const state = call.state as DatabaseState
+  const following = followersOf(call, calls)
+  const after = following[0]?.state
+  /** Names the rows that differ from `state` by their table and their first column. */
+  const changedIn = (now = state): string[] =>
+    changedTables(now, state).flatMap((table) =>
+      [...rowsOnlyIn(now, state, table), ...rowsOnlyIn(state, now, table)].map(([key]) => `${table} ${key}`),
+    )
+  const own = new Set(changedIn(after))
+  // If nothing remains of the request's changes, a test has reset the rows.
+  const end = following.findIndex((one) => !changedIn(one.state).some((row) => own.has(row)))
+  const later = following
+    .slice(0, end < 0 ? undefined : end)
+    .filter(({ request, obstacles, statements }) => request && obstacles.size === 0 && statements.length > 0)
+  return {
+    actions: [actionOf(call, calls), ...later.map((one) => actionOf(one, calls))],
+    atMs: call.atMs,
+    state,
+    after: later.length === 0 ? undefined : after,
+    sessions: sessionTablesOf(calls),
+  }
+}
+
+/** Returns the tables in which a request has stored a value that a later request sends as its credentials. */
+function sessionTablesOf(calls: readonly RecordedCall[]): string[] {
+  const headers = calls.flatMap(({ request }) => Object.entries(request?.headers ?? {}))
+  const sent = [
+    ...new Set(headers.flatMap(([name, value]) => (CREDENTIAL_HEADER.test(name) ? value : []))),
+  ].join()
+  const isSent = (value: string | null): boolean =>
+    value !== null && value.length >= MIN_TOKEN_LENGTH && sent.includes(value)
+  const tables = calls.flatMap((call) => {
+    const [before, after] = [call.state, followersOf(call, calls)[0]?.state]
+    if (before === undefined || after === undefined || call.commits === 0) return []
+    return Object.keys(after.tables).filter((name) => rowsOnlyIn(after, before, name).flat().some(isSent))
+  })
+  return [...new Set(tables)]
+}
+
+function followersOf(call: RecordedCall, calls: readonly RecordedCall[]): RecordedCall[] {
+  const database = call.database?.target.database
+  return calls
+    .filter(({ id, script }) => id > call.id && script === call.script)
+    .filter((one) => one.state !== undefined && (one.database?.target.database ?? database) === database)
+    .slice(0, LATER_MAX)
+}

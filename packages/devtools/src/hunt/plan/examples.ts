@@ -1,0 +1,189 @@
+/** Chooses the recorded calls with which a conflict is searched. Pure. */
+import { isDeepStrictEqual } from 'node:util'
+import type { RecordedCall } from '../model.ts'
+import { grouped, pathOf } from '../record/calls.ts'
+import { userOf, withCredentialsOf } from '../record/credentials.ts'
+import { moved, withTokensOf } from './move.ts'
+import { conflicts, type Use, usesOf } from './uses.ts'
+
+/** Two calls to interleave. The search starts from the rows that were recorded before the first call. */
+export type Example = readonly [RecordedCall, RecordedCall]
+
+/** The calls of one route that have the same SQL and status. Those that cannot be repeated come last. */
+export type Branch = readonly [RecordedCall, ...RecordedCall[]]
+
+/** Of the pairs of calls of two branches, so many of the nearest are checked for a common row. */
+const NEAREST = 50
+
+export function branchesOf(calls: readonly RecordedCall[]): Branch[] {
+  // A call with a 4xx status matters only if it writes, for example to count failed logins.
+  const usable = calls.filter(
+    (call) => call.status < 500 && usesOf(call).some((use) => use.writes || call.status < 400),
+  )
+  return [...grouped(usable, (call) => call.name + pathOf(call)).values()].map((all) => {
+    const repeatable = all.filter(({ obstacles }) => obstacles.size === 0)
+    return (repeatable.length > 0 ? repeatable : all) as unknown as Branch
+  })
+}
+
+/** Returns the first and the last call. One may work where the other does not. */
+export function endsOf(branch: Branch): RecordedCall[] {
+  return [...new Set([branch[0], branch.at(-1) as RecordedCall])]
+}
+
+/** The last call of a series is the closest to a limit, such as the number of failed logins. */
+export function lastOfSeries(branch: Branch): Example[] {
+  const [longest = []] = [...grouped(branch, ({ script }) => script).values()].sort(
+    (a, b) => b.length - a.length,
+  )
+  return longest
+    .slice(1)
+    .slice(-1)
+    .map((call) => [call, call])
+}
+
+/** Simulates two users sending the same request, with the credentials of a nearby request. A fork cannot borrow them. */
+export function withOtherUser([call]: Branch, calls: readonly RecordedCall[]): Example[] {
+  const user = userOf(call.request)
+  if (call.request === undefined || call.image !== undefined || user === '') return []
+  const [other] = calls
+    .filter(
+      (one) => one.script === call.script && one.status < 400 && ![user, ''].includes(userOf(one.request)),
+    )
+    .sort((a, b) => distance([a, call]) - distance([b, call]))
+  if (other?.request === undefined) return []
+  return [[call, { ...call, request: withCredentialsOf(call.request, other.request) }]]
+}
+
+/** Returns the nearest two calls of one test that use a common row. */
+export function neighboursOf(ones: Branch, others: Branch): Example | undefined {
+  const keysOf = (call: RecordedCall, writes: boolean) =>
+    usesOf(call).flatMap((use) =>
+      use.writes === writes ? [...use.keys].map((key) => `${call.script} ${use.table} ${key}`) : [],
+    )
+  const byKey = (some: Branch, writers: Branch): Example[] => {
+    const written = grouped(
+      writers.flatMap((call) => keysOf(call, true).map((key) => ({ call, key }))),
+      ({ key }) => key,
+    )
+    return nearestPairs(some, (one) =>
+      keysOf(one, false).flatMap((key) => written.get(key)?.map(({ call }) => call) ?? []),
+    )
+  }
+  const nearest = pairsInOneTest(ones, others)
+  if (nearest.length === 0) return undefined
+  return nearest.find(sharesRow) ?? [...byKey(ones, others), ...byKey(others, ones)].find(sharesRow)
+}
+
+/**
+ * Returns the ways in which different calls of two branches may meet, the most promising first: as one test has sent
+ * them, with one request moved into the test of the other, and as two tests have sent them.
+ */
+export function meetingsOf(ones: Branch, others: Branch, calls: readonly RecordedCall[]): Example[] {
+  const isFixed = !isMovable(ones[0]) || !isMovable(others[0])
+  // Jobs and operations cannot be moved, and their keys may not show that they meet.
+  const near =
+    neighboursOf(ones, others) ?? (isFixed && ones !== others ? pairsInOneTest(ones, others)[0] : undefined)
+  const far = nearestPairs(endsOf(ones), () => others).find(
+    ([a, b]) => a.script !== b.script && (a.operation ?? b.operation) === undefined && sharesRow([a, b]),
+  )
+  const moves = isFixed
+    ? []
+    : [movedInto(ones, others, calls), ones === others ? [] : movedInto(others, ones, calls)]
+  const [first, second] = [moves.flatMap((all) => all.slice(0, 1)), moves.flatMap((all) => all.slice(1))]
+  return [...inBothOrders(near), ...first, ...inBothOrders(far), ...second]
+}
+
+function pairsInOneTest(ones: Branch, others: Branch): Example[] {
+  const byScript = grouped(others, ({ script }) => script)
+  return nearestPairs(ones, ({ script }) => byScript.get(script) ?? [])
+}
+
+function nearestPairs(
+  some: readonly RecordedCall[],
+  rivalsOf: (call: RecordedCall) => readonly RecordedCall[],
+): Example[] {
+  return some
+    .flatMap((a) => rivalsOf(a).flatMap((b): Example[] => (a === b ? [] : [a.id < b.id ? [a, b] : [b, a]])))
+    .sort((x, y) => distance(x) - distance(y))
+    .slice(0, NEAREST)
+    .filter(([a, b]) => !isSameRequest(a, b))
+}
+
+/** The recording of a forked test has no bodies. */
+function isSameRequest(a: RecordedCall, b: RecordedCall): boolean {
+  return a.request !== undefined && a.image === undefined && isDeepStrictEqual(a.request, b.request)
+}
+
+function sharesRow([a, b]: Example): boolean {
+  const theirs = usesOf(b)
+  return usesOf(a).some((use) => theirs.some((one) => conflicts(use, one)))
+}
+
+function inBothOrders(example: Example | undefined): Example[] {
+  if (example === undefined) return []
+  return startAlike(...example) ? [example] : [example, [example[1], example[0]]]
+}
+
+function movedInto(hosts: Branch, guests: Branch, calls: readonly RecordedCall[]): Example[] {
+  const guest = hosts === guests ? (guests.at(-1) as RecordedCall) : guests[0]
+  return endsOf(hosts)
+    .filter((host) => host !== guest && !isSameRequest(host, guest))
+    .flatMap((host) => {
+      const plain = moved(guest, host)
+      const renewed = moved({ ...guest, request: withTokensOf(guest, host, calls) }, host)
+      // The guest may need its own token, such as an administrator's, so both are tried.
+      const requests = isDeepStrictEqual(plain, renewed) ? [plain] : [plain, renewed]
+      return requests.map((request): Example => [host, { ...guest, request, isMoved: true }])
+    })
+}
+
+function isMovable({ request }: RecordedCall): boolean {
+  return request !== undefined && request.method !== 'JOB'
+}
+
+/**
+ * A test of a limit sends a call that passes, and then one that is refused. Sent at once, both may pass. So each
+ * refusal is paired with the last call that wrote what it has read.
+ */
+export function refusalsOf(calls: readonly RecordedCall[]): Example[] {
+  return calls
+    .filter(({ status }) => status >= 400 && status < 500)
+    .flatMap((refused): Example[] => {
+      const reads = usesOf(refused)
+      // An insert that names no column may have made the very row that the refused call has found.
+      const isRead = (write: Use) =>
+        write.writes &&
+        reads.some((read) => conflicts(write, write.keys.size === 0 ? { ...read, isPinned: false } : read))
+      const earlier = calls.filter(({ id, script }) => id < refused.id && script === refused.script)
+      // Every call may touch a session, so the last read of a refusal says most about its cause.
+      const last = reads.findLast(({ writes }) => !writes)
+      const cause =
+        earlier.findLast((one) => usesOf(one).some((use) => use.table === last?.table && isRead(use))) ??
+        earlier.findLast((one) => usesOf(one).some(isRead))
+      return cause === undefined ? [] : [[cause, refused]]
+    })
+}
+
+/** For each call that starts from its own rows, returns the tables in which it writes what the other reads. */
+export function contestedTables([a, b]: Example): string[][] {
+  const tablesOf = (own: Use[], other: Use[]): string[] =>
+    own
+      .filter((use) => use.writes && other.some((read) => !read.writes && conflicts(use, read)))
+      .map(({ table }) => table)
+  const [first, second] = [usesOf(a), usesOf(b)]
+  return [
+    tablesOf(first, second),
+    ...(a.id !== b.id && !b.isMoved && startAlike(a, b) ? [tablesOf(second, first)] : []),
+  ]
+}
+
+/** True if the same rows preceded both requests. Forks and operations get their rows from another run. */
+function startAlike(a: RecordedCall, b: RecordedCall): boolean {
+  const isPlain = [a, b].every(({ image, operation }) => (image ?? operation) === undefined)
+  return isPlain && a.script === b.script && isDeepStrictEqual(a.state?.tables, b.state?.tables)
+}
+
+function distance([a, b]: Example): number {
+  return Math.abs(a.id - b.id)
+}

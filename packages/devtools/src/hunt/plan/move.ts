@@ -1,0 +1,152 @@
+/**
+ * Moves a request, the guest, into the test of another call, the host, so that both address the same rows. Pure.
+ *
+ * The guest's SQL shows which values of its request are keys, and of which columns. The host's SQL shows which row
+ * of that table it uses. Each key is replaced by the value of that row. This is a guess, and the rehearsal rejects
+ * a wrong one: the guest must still succeed, commit, and meet the host.
+ */
+import { unescape as decoded } from 'node:querystring'
+import type { HttpRequest, RecordedCall } from '../model.ts'
+import { userOf, withCredentialsOf, withRenewedCredentials } from '../record/credentials.ts'
+import { comparable, rowsOf, type Use, usesOf } from './uses.ts'
+
+export type ObservedCall = Pick<RecordedCall, 'request' | 'statements' | 'state'>
+
+interface Exchange {
+  readonly table: string
+  readonly column: string
+  readonly from: string | undefined
+  readonly to: string
+}
+
+/** Returns the replacement of a value. `name` is its field, or the segment of the path before it. */
+type Replace = (value: string, name: string, isInPath?: boolean) => string
+
+/** A shorter value, such as a quantity of 1, can equal a key by accident. */
+const DISTINCTIVE_LENGTH = 5
+const KEY_NAME = /(^|[^a-z])(id|pk)s?\W*$|I[dD]s?$/
+
+export function moved(guest: ObservedCall, host: ObservedCall): HttpRequest {
+  const exchanges = exchangesOf(guest, host)
+  const replace: Replace = (value, name, isInPath = false) => {
+    const fitting = exchanges.filter(({ from }) => from === comparable(value))
+    const stem = stemOf(name)
+    const named = fitting.find(
+      ({ table, column }) => stem !== '' && (stemOf(table).endsWith(stem) || stemOf(column) === stem),
+    )
+    const isKey = isInPath || KEY_NAME.test(name) || value.length >= DISTINCTIVE_LENGTH
+    return (named ?? (isKey ? fitting[0] : undefined))?.to ?? value
+  }
+  const given = guest.request as HttpRequest
+  const headers = Object.entries(given.headers).map(([name, text]) => [
+    name,
+    text.replace(/[^\s;=]+/g, (word) => replace(word, name)),
+  ])
+  const request = {
+    ...given,
+    url: inUrl(given.url, replace),
+    body: inBody(given, replace),
+    headers: Object.fromEntries(headers),
+  }
+  return userOf(host.request) === '' ? request : withCredentialsOf(request, host.request as HttpRequest)
+}
+
+/**
+ * Replaces each token that an earlier response has issued to the guest with the one that the same route has last
+ * issued before the host. SQL does not show the keys inside such a token, and a host such as a login sends none.
+ */
+export function withTokensOf(
+  guest: RecordedCall,
+  host: RecordedCall,
+  calls: readonly RecordedCall[],
+): HttpRequest {
+  const issuersBefore = ({ id, script }: RecordedCall) =>
+    calls.filter((one) => one.id < id && one.script === script && Object.keys(one.issued ?? {}).length > 0)
+  const latest = new Map(issuersBefore(host).map(({ name, issued }) => [name, issued]))
+  return issuersBefore(guest).reduce(
+    (request, { name, issued = {} }) => withRenewedCredentials(request, issued, latest.get(name) ?? {}),
+    guest.request as HttpRequest,
+  )
+}
+
+/** Returns `post` for `posts`, `postId` and `post_id`. */
+function stemOf(name: string): string {
+  return name
+    .toLowerCase()
+    .replace(/[^a-z]/g, '')
+    .replace(/(ids?|ies|e?s|e|y)+$/, '')
+}
+
+/** Returns the likeliest first: a request is mostly about what it writes, and reads its session before anything else. */
+function byRelevance(call: ObservedCall): Use[] {
+  return usesOf(call)
+    .reverse()
+    .sort((a, b) => Number(b.writes) - Number(a.writes))
+}
+
+function exchangesOf(guest: ObservedCall, host: ObservedCall): Exchange[] {
+  const theirs = byRelevance(host)
+  return byRelevance(guest).flatMap(({ table, keys, inserts, rows }) => {
+    const same = theirs.filter((use) => use.table === table)
+    const row = same.find((use) => use.rows.length > 0)?.rows[0]
+    const present = rowsOf(host.state, table)
+    return [...keys].flatMap(([column, key]) => {
+      const from = comparable(key)
+      const named = same.find((use) => use.keys.has(column) && use.rows.length === 0)?.keys.get(column)
+      const exists = () => present.some((one) => comparable(one[column]) === from)
+      let to: string | null | undefined
+      if (rows.length > 0) to = row?.[column] ?? named ?? (exists() ? undefined : present.at(-1)?.[column])
+      else if (KEY_NAME.test(column) && column !== 'id') to = named ?? row?.[column]
+      // The guest has checked that a value is free, so it gets the value that the host has found free.
+      else if (!inserts) to = named
+      return typeof to === 'string' ? { table, column, from, to } : []
+    })
+  })
+}
+
+function inUrl(url: string, replace: Replace): string {
+  const [path = '', ...query] = url.split('?')
+  const segments = path.split('/').map((segment, at, all) => {
+    const inPath = (text: string) => inEncoded(text, (value) => replace(value, all[at - 1] ?? '', true))
+    return inPath(segment) === segment ? segment.replace(/^.+(?=\.\w+$)/, inPath) : inPath(segment)
+  })
+  return [segments.join('/'), ...query.map((text) => inForm(text, replace))].join('?')
+}
+
+function inBody({ body, encoding, headers }: HttpRequest, replace: Replace): string {
+  if (encoding !== 'utf8') return body
+  if (/^\s*[[{]/.test(body)) return inJson(body, replace)
+  if (!headers['content-type']?.startsWith('multipart/')) return inForm(body, replace)
+  return body.replace(
+    /( name="([^"]*)"\r\n\r\n)([^\r]*)/g,
+    (_, head, name, value) => head + replace(value, name),
+  )
+}
+
+function inForm(text: string, replace: Replace): string {
+  return text.replace(/(?<=^|&)([^&=]+)=([^&]*)/g, (_, name, encoded) => {
+    const change = (value: string) =>
+      value.startsWith('{') ? inJson(value, replace) : replace(value, decoded(name))
+    return `${name}=${inEncoded(encoded, change)}`
+  })
+}
+
+/** Replaces within the text, because parsing would round large ids. */
+function inJson(text: string, replace: Replace): string {
+  let name = ''
+  return text.replace(
+    /"((?:[^"\\]|\\.)*)"(\s*:)?|-?\d[\d.e+-]*/g,
+    (token, string?: string, colon?: string) => {
+      if (colon !== undefined) name = string ?? ''
+      const value = string ?? token
+      const next = colon === undefined ? replace(value, name) : value
+      if (next === value) return token
+      return string === undefined && /^\d+$/.test(next) ? next : JSON.stringify(next)
+    },
+  )
+}
+
+function inEncoded(text: string, change: (value: string) => string): string {
+  const next = change(decoded(text))
+  return next === decoded(text) ? text : encodeURIComponent(next)
+}

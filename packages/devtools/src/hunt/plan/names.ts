@@ -1,0 +1,117 @@
+/**
+ * Decides which splits are one conflict. Pure.
+ *
+ * Different code can send the same SQL, so a statement belongs to its route. There are two exceptions. Call stacks can
+ * show that two routes run the same code. Without them, a statement that many routes send is taken for a middleware's.
+ */
+import type { Frame } from '../../race/scheduler/task.ts'
+import { digest, type RecordedCall } from '../model.ts'
+import { grouped, kindOf } from '../record/calls.ts'
+import type { Split } from './splits.ts'
+import { type Use, usesOf } from './uses.ts'
+
+/** How the two calls of an example are related. The same statements can race in one relation, and not in another. */
+export type Relation = 'twice' | 'last of a series' | 'other user' | 'two calls' | 'refusal' | 'crash'
+
+/** So many routes with otherwise different SQL share a statement. Fewer may well send it from different code. */
+const MANY_ROUTES = 4
+/** A statement is sent everywhere if this share of the routes sends it. */
+const EVERYWHERE = 0.75
+/** So many callers of a rival's statement usually reach beyond the helpers that send it. */
+const RIVAL_CALLERS = 3
+
+export class ConflictNames {
+  /** For each statement, the number of routes with otherwise different SQL that send it. */
+  readonly #counts: ReadonlyMap<string, number>
+  readonly #routes: number
+  /** For each statement, its routes. Each has the different stacks of its own callers, innermost first. */
+  readonly #senders = new Map<string, Map<string, Map<string, readonly string[]>>>()
+  readonly #codes = new Map<string, string | undefined>()
+
+  constructor(calls: readonly RecordedCall[]) {
+    const routes = [...grouped(calls, ({ name }) => name).values()]
+    const different = [...grouped(routes, (all) => String([...new Set(all.map(kindOf))].sort())).values()]
+    const sent = different.flatMap(([all = []]) => [
+      ...new Set(all.flatMap(usesOf).map((use) => use.statement)),
+    ])
+    this.#counts = new Map([...grouped(sent, (one) => one)].map(([one, all]) => [one, all.length]))
+    this.#routes = different.length
+    for (const call of calls)
+      for (const { statement, step } of usesOf(call)) {
+        const senders = this.#senders.get(statement) ?? new Map<string, Map<string, readonly string[]>>()
+        const stacks = senders.get(call.name) ?? new Map<string, readonly string[]>()
+        const stack = call.statements[step]?.frames?.filter(({ isOwn }) => isOwn).map(placeOf) ?? []
+        if (stack.length > 0) stacks.set(String(stack), stack)
+        this.#senders.set(statement, senders.set(call.name, stacks))
+      }
+  }
+
+  isShared({ statement }: Use): boolean {
+    return (this.#counts.get(statement) ?? 0) >= MANY_ROUTES
+  }
+
+  /** @param routes the interrupted route and its rival */
+  idOf(
+    relation: Relation,
+    [own = '', other = '']: readonly string[],
+    { first, next, rival, orphan }: Split,
+  ): string {
+    // After two runs of a middleware have met, it does not matter with what their routes go on.
+    if (this.#isEverywhere(first) && this.#isEverywhere(rival) && first.table !== next.table)
+      return [relation, first.statement, rival.statement].join(' ')
+    const isShared = this.isShared(first) && this.isShared(next)
+    // Each route meets itself, because its values may differ from those of other callers.
+    const known = isShared || relation === 'two calls' ? this.#codeOf(own, first, next) : undefined
+    const callers = this.#stacksOf(other, rival)[0]?.slice(0, RIVAL_CALLERS)
+    const rivalCode = this.isShared(rival) ? '' : (callers ?? other)
+    const code = known ?? (isShared ? '' : own)
+    return [
+      relation,
+      code,
+      first.statement,
+      next.statement,
+      rivalCode,
+      rival.statement,
+      orphan?.statement,
+    ].join(' ')
+  }
+
+  /** Returns the routes that send these two statements of `route` from the same code. */
+  routesSharing(route: string, first: Use, next: Use): string[] {
+    const code = this.#codeOf(route, first, next)
+    if (code === undefined && !(this.isShared(first) && this.isShared(next))) return []
+    return [...(this.#senders.get(next.statement)?.keys() ?? [])].filter(
+      (other) => this.#senders.get(first.statement)?.has(other) && this.#codeOf(other, first, next) === code,
+    )
+  }
+
+  /** Names the lines from each statement up to the function that leads to both. */
+  #codeOf(route: string, first: Use, next: Use): string | undefined {
+    const key = route + first.statement + next.statement
+    if (!this.#codes.has(key)) {
+      const [one] = this.#stacksOf(route, first)
+      const other = this.#stacksOf(route, next).find((stack) => String(stack) !== String(one))
+      this.#codes.set(key, one && other && digest(withoutCommonCallers(one, other)))
+    }
+    return this.#codes.get(key)
+  }
+
+  #stacksOf(route: string, { statement }: Use): (readonly string[])[] {
+    return [...(this.#senders.get(statement)?.get(route)?.values() ?? [])]
+  }
+
+  #isEverywhere(use: Use): boolean {
+    return this.isShared(use) && (this.#counts.get(use.statement) ?? 0) >= EVERYWHERE * this.#routes
+  }
+}
+
+function withoutCommonCallers(one: readonly string[], other: readonly string[]): string[][] {
+  let common = 0
+  while (common < Math.min(one.length, other.length) && one.at(-1 - common) === other.at(-1 - common))
+    common += 1
+  return [one, other].map((all) => all.slice(0, all.length - common))
+}
+
+function placeOf({ file, line }: Frame): string {
+  return `${file}:${line}`
+}

@@ -1,0 +1,88 @@
+/** Turns recorded calls into what a search needs: actions, rows, and where to pause the command. Pure. */
+import { EMPTY_CATALOG } from '../../sql/catalog.ts'
+import type { DatabaseState } from '../database-state.ts'
+import type { Action, HuntScenario, RecordedCall, StopCondition } from '../model.ts'
+import { fits, segmentsOf } from '../protocols/requests.ts'
+import { writtenTables } from '../record/calls.ts'
+import { usesIssued } from '../record/credentials.ts'
+import type { HuntRecording } from '../record/record.ts'
+import type { Example } from './examples.ts'
+import type { ConflictNames } from './names.ts'
+import { usesOf } from './uses.ts'
+
+/** The callback of `hunt.operation` exists only in the script that created it, so it cannot run elsewhere. */
+export function canRunAt(example: Example, { script }: StopCondition): boolean {
+  return example.every((call) => call.operation === undefined || call.script === script)
+}
+
+/**
+ * Chooses where to pause the user's command for this search. The first choice is the test file's first
+ * request, because it is reached soonest. The fallback is the suspected request, which may need stubs from
+ * its own test.
+ */
+export function entriesOf(example: Example, { calls, exitCode }: HuntRecording): StopCondition[] {
+  const { script, isTest } = example[0]
+  const operations = [...new Set(example.flatMap(({ operation }) => operation ?? []))].sort()
+  const own = example.find(({ request }) => request !== undefined)
+  if (own === undefined) return [{ script, operations }]
+  const listening = { script, operations, server: own.server }
+  const listens = !isTest && own.server !== undefined
+  if (typeof exitCode !== 'number' && listens) return [listening]
+  const first = calls.find(
+    (call) => call.script === script && call.request !== undefined && call.statements.length > 0,
+  )
+  const shapes = new Set([first, own].flatMap((call) => (call === undefined ? [] : patternOf(call, calls))))
+  return [...[...shapes].map((request) => ({ script, operations, request })), ...(listens ? [listening] : [])]
+}
+
+/**
+ * Returns the pattern by which a second run recognizes a request. Any segment may be an id that differs in that
+ * run, so the pattern has only as many segments of the label as it takes to exclude the earlier requests.
+ */
+function patternOf({ id, script, name, request }: RecordedCall, calls: readonly RecordedCall[]): string {
+  const [segments, fixed] = [segmentsOf(`${request?.method} ${request?.url}`), name.split('/')]
+  const patterns = segments.map((_, last) =>
+    segments.map((one, at) => (at <= Math.max(1, last) && fixed.includes(one) ? one : '*')).join('/'),
+  )
+  const earlier = calls.filter((one) => one.id < id && one.script === script && one.name !== name)
+  const isOwn = (pattern: string) => !earlier.some((one) => one.request && fits(one.request, pattern))
+  return patterns.find(isOwn) ?? (patterns.at(-1) as string)
+}
+
+export function scenarioOf(
+  [first, second]: Example,
+  calls: readonly RecordedCall[],
+  names: ConflictNames,
+): HuntScenario {
+  const hasLines = calls.some(({ statements }) => statements.some(({ frames }) => frames))
+  const shared = hasLines ? [] : [first, second].flatMap(usesOf).filter((use) => names.isShared(use))
+  return {
+    actions: [actionOf(first, calls), actionOf(second, calls)],
+    atMs: first.atMs,
+    state: first.state as DatabaseState,
+    shared: shared.length === 0 ? undefined : [...new Set(shared.map(({ statement }) => statement))],
+  }
+}
+
+export function actionOf(
+  { name, request, operation, image, status, statements, state, kept, isMoved }: RecordedCall,
+  calls: readonly RecordedCall[],
+): Action {
+  const issuer = calls.find((call) => usesIssued(request, call.issued))
+  const login = issuer?.request && {
+    request: issuer.request,
+    issued: issuer.issued ?? {},
+    state: (issuer.state ?? state) as DatabaseState,
+  }
+  return {
+    name,
+    request,
+    operation,
+    image,
+    status,
+    writes: writtenTables(statements, state?.catalog ?? EMPTY_CATALOG),
+    kept,
+    isMoved,
+    login,
+  }
+}

@@ -1,0 +1,246 @@
+/** Runs a command of the user behind a PostgreSQL proxy, with an adapter in each Node, Python and Ruby process. */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { cpSync, existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { connect, createServer } from 'node:net'
+import { tmpdir } from 'node:os'
+import { delimiter, join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
+import { HoldfastError } from 'holdfast/internal'
+import { type AdapterSettings, SETTINGS_VARIABLE, type ServerAddress } from '../model.ts'
+import type { Clones } from '../proxy/clones.ts'
+import { listenOnLoopback, PgProxy, type ProxyHandler } from '../proxy/proxy.ts'
+import { AdapterChannel, type Handlers } from './channel.ts'
+
+type Environment = Readonly<Record<string, string | undefined>>
+
+export interface Project {
+  /** The tests or the client. It may be empty if there is a server. */
+  readonly command: readonly string[]
+  /** The shell command that starts the server. */
+  readonly serve?: string | undefined
+  readonly root: string
+  readonly env: Environment
+  readonly allow: readonly string[]
+  /** True if the database is on a temporary server. */
+  readonly isTemporary?: boolean | undefined
+  /** The clones on which a server is recorded. Without a server, the command uses its databases as always. */
+  readonly clones?: Clones | undefined
+  progress(text: string): void
+}
+
+interface LaunchOptions {
+  readonly role: AdapterSettings['role']
+  readonly settings?: Pick<AdapterSettings, 'entry' | 'ports'>
+  readonly env?: Environment
+  readonly clones: Clones | undefined
+  readonly handler: ProxyHandler
+  handlersOf(channel: () => AdapterChannel): Handlers
+}
+
+export interface Launched {
+  /** Resolves with the exit code, or with null after a signal. Rejects if the command cannot start. */
+  readonly ended: Promise<number | null>
+  readonly proxy: PgProxy
+  readonly channels: ReadonlySet<AdapterChannel>
+  /** Returns the last part of the command's output. The output of tests is not captured while recording. */
+  output(): string
+  /** Ends all processes of the command. They get `graceMs` to react to SIGINT. */
+  stop(graceMs?: number): Promise<void>
+}
+
+const OUTPUT_MAX = 1_500
+const KILL_MS = 5_000
+/** Ends the command when its input closes, which happens even if `hunt` is killed. */
+const WATCHDOG = 'read _; kill -9 "-$1"; rm -rf "$2"'
+
+export async function launch(project: Project, options: LaunchOptions): Promise<Launched> {
+  const { root, allow, serve = '' } = project
+  const { role } = options
+  const [program = '', ...args] = role === 'server' || role === 'copy' ? ['sh', '-c', serve] : project.command
+  // Secrets pass through the socket, so it is in a folder that only this user can access.
+  const folder = mkdtempSync(join(tmpdir(), 'holdfast-hunt-'))
+  const settings: AdapterSettings = {
+    socket: join(folder, 'socket'),
+    root,
+    allow,
+    role,
+    isServed: serve !== '',
+    ...options.settings,
+  }
+  const proxy = new PgProxy(options.handler, options.clones, project.progress)
+  const channels = new Set<AdapterChannel>()
+  const pids = new Set<number>()
+  const server = createServer((socket) => {
+    const handlers = options.handlersOf(() => channel)
+    const channel: AdapterChannel = new AdapterChannel(socket, {
+      ...handlers,
+      hello({ pid, isNode }: { pid: number; isNode: boolean }) {
+        channel.isNode = isNode
+        pids.add(pid)
+        socket.on('close', () => pids.delete(pid))
+      },
+      route: (address: ServerAddress) => proxy.route(address, channel),
+      outside: (target: string) =>
+        !proxy.hasPort(Number(target.replace(/.*:/, ''))) && handlers.outside?.(target as never),
+    })
+    channels.add(channel)
+    if (role === 'forked') socket.on('close', () => channels.delete(channel))
+  })
+  await once(server.listen(settings.socket), 'listening')
+  const child = spawn(program, args, {
+    cwd: root,
+    detached: true,
+    env: {
+      ...project.env,
+      ...(await proxiedEnvironment(project.env, proxy)),
+      ...adapterEnvironment(project.env, folder),
+      ...(serve === '' && railsEnvironment(project.env, folder)),
+      ...options.env,
+      [SETTINGS_VARIABLE]: JSON.stringify(settings),
+    },
+    stdio: role === 'tests' ? ['pipe', 2, 2] : 'pipe',
+  })
+  const group = child.pid === undefined ? [] : [-child.pid]
+  const watchdog =
+    child.pid && spawn('/bin/sh', ['-c', WATCHDOG, 'sh', String(child.pid), folder], { detached: true })
+  let output = ''
+  for (const stream of [child.stdout, child.stderr])
+    stream?.on('data', (chunk) => {
+      output = `${output}${chunk}`.slice(-OUTPUT_MAX)
+    })
+  const ended = new Promise<number | null>((resolve, reject) => {
+    child.on('exit', resolve)
+    child.on('error', (cause) =>
+      reject(
+        new HoldfastError('HUNT_FAILED', { reason: `cannot start ${program}: ${cause.message}` }, { cause }),
+      ),
+    )
+  })
+  const settled = ended.catch(() => {})
+  const gone = () => Promise.all([settled, ...[...channels].map(({ closed }) => closed)])
+  return {
+    ended,
+    proxy,
+    channels,
+    output: () => output.trim(),
+    async stop(graceMs = 0) {
+      if (graceMs > 0) {
+        signalAll('SIGINT', group)
+        await orUndefinedAfter(graceMs, gone())
+      }
+      signalAll('SIGKILL', [...group, ...pids])
+      await orUndefinedAfter(KILL_MS, gone())
+      if (watchdog) watchdog.kill('SIGKILL')
+      server.close()
+      proxy.close()
+      rmSync(folder, { recursive: true, force: true })
+    },
+  }
+}
+
+/** Points the variables that name a PostgreSQL server to the proxy. Variables that are not set stay so. */
+async function proxiedEnvironment(env: Environment, proxy: PgProxy): Promise<Environment> {
+  const { DATABASE_URL: given = '', PGHOST, PGPORT, PGSSLMODE } = env
+  const route = async (host = '', port = '', sslmode = PGSSLMODE): Promise<string> =>
+    String(await proxy.route({ host: host.replace(/^\[|]$/g, ''), port: Number(port || 5432), sslmode }))
+  const proxied: Record<string, string> = {}
+  if (PGHOST || PGPORT) Object.assign(proxied, { PGHOST: '127.0.0.1', PGPORT: await route(PGHOST, PGPORT) })
+  if (given.startsWith('postgres') && URL.canParse(given)) {
+    const url = new URL(given)
+    const [host, sslmode] = ['host', 'sslmode'].map((name) => url.searchParams.get(name) ?? undefined)
+    const port = await route(
+      host ?? (decodeURIComponent(url.hostname) || PGHOST),
+      url.port || PGPORT,
+      sslmode,
+    )
+    url.host = `127.0.0.1:${port}`
+    url.searchParams.delete('host')
+    if (sslmode !== undefined) url.searchParams.set('sslmode', 'disable')
+    proxied.DATABASE_URL = url.href
+  }
+  return { ...proxied, ...(PGSSLMODE && { PGSSLMODE: 'disable' }) }
+}
+
+/** Loads the adapters. A script may overwrite NODE_OPTIONS, so a `node` first in PATH sets it again. */
+function adapterEnvironment(
+  { PATH = '', PYTHONPATH, NODE_OPTIONS = '' }: Environment,
+  folder: string,
+): Environment {
+  const option = `--import=${new URL('../adapters/node/main.js', import.meta.url)}`
+  const node = PATH.split(delimiter)
+    .map((one) => join(one, 'node'))
+    .find((one) => existsSync(one))
+  const quoted = (text: string): string => `'${text.replaceAll("'", `'\\''`)}'`
+  const script = `#!/bin/sh\nNODE_OPTIONS=${quoted(option)}" $NODE_OPTIONS" exec ${quoted(node ?? process.execPath)} "$@"\n`
+  writeFileSync(join(folder, 'node'), script, { mode: 0o700 })
+  for (const language of ['python', 'ruby'])
+    cpSync(new URL(`../adapters/${language}`, import.meta.url), folder, { recursive: true })
+  return {
+    PATH: `${folder}${delimiter}${PATH}`,
+    PYTHONPATH: PYTHONPATH ? `${folder}${delimiter}${PYTHONPATH}` : folder,
+    NODE_OPTIONS: `${option} ${NODE_OPTIONS}`,
+  }
+}
+
+/** Spring would run the tests in a process without the adapter. Calls are recorded one at a time anyway. */
+function railsEnvironment({ RUBYOPT = '' }: Environment, folder: string): Environment {
+  return {
+    RUBYOPT: `-r${join(folder, 'holdfast_hunt.rb')} ${RUBYOPT}`,
+    DISABLE_SPRING: '1',
+    PARALLEL_WORKERS: '1',
+  }
+}
+
+export function consentError(): Error {
+  return new HoldfastError('HUNT_FAILED', {
+    reason:
+      'the search sends each request hundreds of times, and can block calls to other services only in Node and Python. ' +
+      'Point the server to stubs or disposable services, then pass --allow any',
+  })
+}
+
+export async function freePort(): Promise<number> {
+  const server = createServer()
+  const port = await listenOnLoopback(server)
+  await once(server.close(), 'close')
+  return port
+}
+
+/** Resolves with true when the port accepts connections, or with false when the command has ended. */
+export async function untilListening(port: number, { ended }: Launched): Promise<boolean> {
+  const hasEnded = ended.then(() => true)
+  for (;;) {
+    const socket = connect(port, '127.0.0.1')
+    if (await once(socket, 'connect').catch(() => false)) return Boolean(socket.destroy())
+    if (await Promise.race([hasEnded, delay(50)])) return false
+  }
+}
+
+export function signalAll(signal: NodeJS.Signals, pids: readonly number[]): void {
+  for (const pid of pids) {
+    try {
+      process.kill(pid, signal)
+    } catch {} // The process has ended.
+  }
+}
+
+/** Resolves with the result of `work`, or with undefined if `ms` passes or the signal aborts first. */
+export async function orUndefinedAfter<T>(
+  ms: number,
+  work: Promise<T>,
+  signal?: AbortSignal,
+): Promise<T | undefined> {
+  let end = (): void => {}
+  const late = new Promise<undefined>((resolve) => {
+    end = () => resolve(undefined)
+  })
+  const timer = setTimeout(end, signal?.aborted ? 0 : Math.min(ms, 2 ** 31 - 1))
+  signal?.addEventListener('abort', end)
+  try {
+    return await Promise.race([work, late])
+  } finally {
+    clearTimeout(timer)
+    signal?.removeEventListener('abort', end)
+  }
+}

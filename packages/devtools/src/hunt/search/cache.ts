@@ -1,0 +1,114 @@
+/** Manages the folder `.holdfast`, which caches results. */
+
+import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { digest, type Gap } from '../model.ts'
+import type { Conflict } from '../plan/conflicts.ts'
+import { kindOf } from '../record/calls.ts'
+import type { HuntFinding } from './findings/finding.ts'
+
+/** How far the search of a conflict has got. */
+type Progress =
+  | { readonly kind: 'clean' }
+  | {
+      readonly kind: 'apart' | 'doubtful' | 'unknown' | 'untried'
+      readonly reason: string
+      readonly remedy?: string | undefined
+    }
+
+/** A result of any kind can have findings, because each example is searched on its own. */
+export type ConflictResult = Progress & {
+  readonly findings: readonly HuntFinding[]
+  /** The indexes of the examples that were searched. */
+  readonly searched?: readonly number[]
+  /** The tables in which the two calls have used a common row. */
+  readonly met?: readonly string[]
+  /** Observations that are not findings. */
+  readonly remarks?: readonly string[]
+}
+
+interface Stored {
+  /** The cached results, keyed by the id of the conflict. */
+  readonly conflicts: Record<string, { readonly key: string; readonly result: ConflictResult }>
+  /** The gaps of the last hunt. */
+  gaps?: readonly Gap[]
+}
+
+const SOURCE = new RegExp(
+  [
+    /(?<!\.race)\.([cm]?[jt]sx?|sql|prisma|py|go|java|kt|scala|rb|php|rs|cs|exs?)$/,
+    /^(requirements.*\.txt|(uv|poetry|Gemfile|Cargo)\.lock|go\.sum|pom\.xml|\.env(\..+)?|package(-lock)?\.json|yarn\.lock|pnpm-lock\.yaml)$/,
+  ]
+    .map(({ source }) => source)
+    .join('|'),
+)
+
+export class HuntCache {
+  readonly #root: string
+  readonly #stored: Stored = { conflicts: {} }
+  #sources: string | undefined
+
+  constructor(root: string) {
+    this.#root = root
+    mkdirSync(this.path(''), { recursive: true })
+    writeFileSync(this.path('.gitignore'), '*\n')
+    try {
+      Object.assign(this.#stored, JSON.parse(readFileSync(this.path('hunt.json'), 'utf8')))
+    } catch {} // Without a readable file, every conflict is tried.
+  }
+
+  path(name: string): string {
+    return join(this.#root, '.holdfast', name)
+  }
+
+  /** Returns the cached result, unless the code, the schema or the `settings` have changed. */
+  recall(conflict: Conflict, settings: unknown): ConflictResult | undefined {
+    const { key, result } = this.#stored.conflicts[conflict.id] ?? {}
+    if (result?.findings === undefined || key !== this.#keyOf(conflict, settings)) return undefined
+    const hasFiles = result.findings.every(({ file = '' }) => existsSync(resolve(this.#root, file)))
+    return hasFiles ? result : undefined
+  }
+
+  /** Stores the results, apart from those without a verdict, and the gaps. */
+  remember(results: ReadonlyMap<Conflict, ConflictResult>, settings: unknown, gaps: readonly Gap[]): void {
+    const decided = [...results].filter(([, { kind }]) => kind !== 'unknown' && kind !== 'untried')
+    const entries = decided.map(([one, result]) => [one.id, { key: this.#keyOf(one, settings), result }])
+    Object.assign(this.#stored, { conflicts: Object.fromEntries(entries), gaps })
+    writeFileSync(this.path('hunt.json'), JSON.stringify(this.#stored))
+  }
+
+  /** Returns the gaps of the last hunt, or undefined if no hunt has ended here. */
+  recallGaps(): readonly Gap[] | undefined {
+    return this.#stored.gaps
+  }
+
+  /** Returns the cache key, which includes a hash of the source files. */
+  #keyOf({ examples }: Conflict, settings: unknown): string {
+    const calls = examples.flat()
+    this.#sources ??= digest(sourcesIn(this.#root).map((file) => digest(readFileSync(file, 'utf8'))))
+    return digest([
+      settings,
+      calls.map((call) => [
+        call.status,
+        call.obstacles.size,
+        call.state?.schema,
+        call.statements.length,
+        kindOf(call),
+      ]),
+      this.#sources,
+    ])
+  }
+}
+
+function sourcesIn(folder: string): string[] {
+  try {
+    return readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {
+      const path = join(folder, entry.name)
+      if (entry.isDirectory())
+        return /^(node_modules$|coverage$|venv$|\.)/.test(entry.name) ? [] : sourcesIn(path)
+      return entry.isFile() && SOURCE.test(entry.name) ? [path] : []
+    })
+  } catch {
+    return [] // The folder is unreadable, for example a container volume that another user owns.
+  }
+}

@@ -1,0 +1,246 @@
+/**
+ * Gives each finding the id that names its file, its alert and its acceptance.
+ *
+ * A race is identified by its harm, the data that ends up wrong, and the code that acts on a stale read. Pairs of
+ * calls are only its examples. Lines, values, other statements and the rival's code are left out, so that unrelated
+ * changes keep the id. If the code has no telling name, its route stands in: two ids for one race are a nuisance,
+ * but one id for two races would hide the second behind the acceptance of the first.
+ *
+ * If a request only fails because its rival has deleted or renamed a row, the rival's write is the cause. One such write
+ * breaks every route that reads the row twice, and they are one finding.
+ *
+ * @see SARIF 2.1.0, appendix B, "Use of fingerprints by result management systems"
+ */
+import { relative } from 'node:path'
+import type { RaceFinding, ReportedStep } from '../../../race/index.ts'
+import { harmOf } from '../../../race/oracle/difference.ts'
+import { byHarm } from '../../../race/oracle/harm.ts'
+import { textOf } from '../../../race/report/source-location.ts'
+import type { Frame } from '../../../race/scheduler/task.ts'
+import { accessesOf, isBookkeeping, isWrite } from '../../../sql/accesses.ts'
+import { EMPTY_CATALOG } from '../../../sql/catalog.ts'
+import { digest, type HuntScenario } from '../../model.ts'
+import { type Use, usesOf } from '../../plan/uses.ts'
+
+interface Origin {
+  /** The names of the calls A and B. */
+  readonly names: readonly string[]
+  readonly root: string
+  readonly shared: readonly string[]
+}
+
+export interface Identified {
+  readonly id: string
+  /** Equal for the races of one stale read and its write. Their ids differ if other data ends up wrong. */
+  readonly cause: string
+  readonly finding: RaceFinding
+}
+
+export function originOf({ actions, shared = [] }: HuntScenario, root: string): Origin {
+  return { names: actions.map(({ name }) => name), root, shared }
+}
+
+/** Returns the distinct races among the findings of one search, which come worst first. */
+export function identify(findings: readonly RaceFinding[], origin: Origin): Identified[] {
+  const all = findings.map((finding) => {
+    const { label, code } = culpritOf(finding, origin)
+    const wrong = wrongDataOf(finding)
+    const staleRead = digest([code, racingSteps(finding)[0]?.reads])
+    const removal = removalIdOf(finding, origin)
+    const cause =
+      removal ??
+      digest([code, checkedKeysOf(finding), racingSteps(finding).at(-1)?.writes, finding.deadlock && wrong])
+    return { finding, wrong, staleRead, cause, id: removal ?? idOf(label, [finding.harm, wrong, code]) }
+  })
+  // Other schedules often show a milder effect of the same stale read, or a part of the same effect.
+  return all.filter(
+    (one, at) =>
+      !all
+        .slice(0, at)
+        .some(
+          ({ staleRead, finding, wrong }) =>
+            staleRead === one.staleRead &&
+            (byHarm(finding.harm, one.finding.harm) < 0 || one.wrong.every((place) => wrong.includes(place))),
+        ),
+  )
+}
+
+/** Returns an id such as `post-withdraw-3f9a1c07`. */
+export function idOf(label: string, facts: unknown): string {
+  const words = label.toLowerCase().match(/[a-z0-9]+/g) ?? ['race']
+  return `${words.join('-').slice(0, 80)}-${digest([label, facts]).slice(0, 8)}`
+}
+
+/** Returns the index of the interrupted call, and the uses of its racing statements. */
+export function racingUsesOf(finding: RaceFinding): { readonly task: number; readonly uses: readonly Use[] } {
+  const steps = racingSteps(finding)
+  const task = steps.at(-1)?.task ?? 'A'
+  const statements = steps.filter((step) => step.task === task)
+  return { task: 'AB'.indexOf(task), uses: usesOf({ statements, state: undefined }) }
+}
+
+/** Names the rival's write, if the rows are right and a request fails because a row that it has read is gone. */
+function removalIdOf(
+  { harm, difference, deadlock, steps }: RaceFinding,
+  { names }: Origin,
+): string | undefined {
+  const [victim] = failedTasksOf(difference)
+  if (harm !== 'status' || deadlock !== undefined || victim === undefined) return undefined
+  const own = steps.filter(({ task }) => task === victim)
+  if (own.some(({ error }) => error !== undefined && !LOST_PARENT.test(error))) return undefined
+  const removals = steps
+    .filter(({ task, result }) => task !== victim && result?.rowCount !== 0)
+    .flatMap((step) => accessesOf(step, EMPTY_CATALOG).map((access) => ({ ...access, step })))
+    .filter(({ kind, table, sets = [], step }) => {
+      const usesIn = (some: readonly ReportedStep[]) =>
+        some.flatMap((one) => accessesOf(one, EMPTY_CATALOG)).filter((one) => one.table === table)
+      const isKey = (column: string) => usesIn(own).some(({ keys }) => keys.has(column))
+      const hasRead = usesIn(own.filter(({ number }) => number < step.number)).length > 0
+      return hasRead && (kind === 'delete' || sets.some(isKey))
+    })
+  // The children of a row are deleted first.
+  const removal = removals.at(-1)
+  return (
+    removal &&
+    idOf(names['AB'.indexOf(removal.step.task)] as string, ['removes', removal.kind, removal.table])
+  )
+}
+
+/** The violations of a foreign key and of NOT NULL. */
+const LOST_PARENT = /^2350[23]/
+
+function failedTasksOf(difference: RaceFinding['difference']): string[] {
+  return (difference?.changes ?? []).flatMap((change) =>
+    change.kind === 'result' &&
+    (change.error !== undefined ||
+      change.fields.some(({ path, is }) => path === 'status' && Number(is) >= 500))
+      ? change.task
+      : [],
+  )
+}
+
+function racingSteps({ steps, responsible }: RaceFinding): ReportedStep[] {
+  return responsible.flatMap((number) => steps.filter((step) => step.number === number))
+}
+
+/**
+ * Names the wrong columns. If no column is wrong, the columns by which the stale read has searched stand in.
+ * Rows that are merely inserted elsewhere, such as links or an audit trail, follow from the race and vary with the test.
+ */
+function wrongDataOf(finding: RaceFinding): string[] {
+  const { difference, deadlock, anomaly } = finding
+  const steps = racingSteps(finding)
+  if (difference === undefined) return [anomaly]
+  if (deadlock !== undefined) return sorted([anomaly, ...steps.flatMap(({ writes }) => writes)])
+  const changes = difference.changes.flatMap((change) =>
+    change.kind === 'result' || harmOf(change) !== 'rows'
+      ? []
+      : { ...change, table: change.table.replace(/^.*\./, '') },
+  )
+  const updated = finding.steps.flatMap((step) =>
+    step.writes.length === 0 || onlyAddsOrRemoves(step) ? [] : step.writes,
+  )
+  const columns = changes.flatMap((change) =>
+    change.kind === 'row' && updated.includes(change.table)
+      ? change.columns
+          .filter((one) => !isBookkeeping(one.column) && harmOf({ ...change, columns: [one] }) === 'rows')
+          .map(({ column }) => `${change.table}.${column}`)
+      : [],
+  )
+  const all = changes.map(({ table }) => table)
+  const raced = all.filter((table) => steps.at(-1)?.writes.includes(table))
+  const tables = raced.length > 0 ? raced : all
+  if (columns.length > 0) return sorted([...columns, ...tables])
+  const fails = failedTasksOf(difference).length > 0
+  return sorted([...tables, checkedKeysOf(finding), ...(fails ? ['failure'] : [])])
+}
+
+function checkedKeysOf(finding: RaceFinding): string {
+  const [read] = lastCheckOf(finding).flatMap((step) => accessesOf(step, EMPTY_CATALOG))
+  return `${read?.table}(${sorted(read?.keys.keys() ?? [])})`
+}
+
+/** Of several stale reads of one table, the diagnosis may blame any. The last before the write is always the same. */
+function lastCheckOf(finding: RaceFinding): ReportedStep[] {
+  const racing = racingSteps(finding)
+  const [blamed, write] = [racing[0], racing.at(-1)]
+  if (blamed === undefined || write === undefined) return []
+  const last = finding.steps.findLast(
+    ({ task, number, reads }) =>
+      task === blamed.task && number < write.number && reads.length > 0 && reads[0] === blamed.reads[0],
+  )
+  return [last ?? blamed]
+}
+
+function onlyAddsOrRemoves(step: ReportedStep): boolean {
+  const kinds = accessesOf(step, EMPTY_CATALOG)
+    .filter(isWrite)
+    .map(({ kind }) => kind)
+  return kinds.length > 0 && kinds.every((kind) => kind === 'insert' || kind === 'delete')
+}
+
+/**
+ * Names the functions from the write up to the one that has also made the read. The writing function alone would
+ * not do, because many callers share the `save` of a repository.
+ */
+function culpritOf(finding: RaceFinding, { names, root, shared }: Origin): { label: string; code: unknown } {
+  const steps = racingSteps(finding)
+  const write = steps.at(-1)
+  const isMutual = write === undefined || finding.deadlock !== undefined
+  const route = isMutual ? sorted(names).join(' ') : (names['AB'.indexOf(write.task)] as string)
+  // Without lines, only the SQL shows that many routes run one middleware.
+  const { uses } = racingUsesOf(finding)
+  const last = uses.at(-1)
+  if (!isMutual && last !== undefined && uses.every(({ statement }) => shared.includes(statement)))
+    return { label: `${last.kind} ${last.table}`, code: 'shared' }
+  const read = [...lastCheckOf(finding), ...steps].find(({ task }) => task === write?.task)
+  const chain = isMutual ? [] : chainOf(read as ReportedStep, write)
+  const functions = chain.map(functionOf)
+  const label = functions.at(-1)
+  return label === undefined || functions.includes(undefined)
+    ? { label: route, code: route }
+    : { label, code: sorted(chain.map(({ file }, at) => `${relative(root, file)} ${functions[at]}`)) }
+}
+
+/** Matches a line that reads and writes by itself, such as `get_or_create` and `find_or_create_by`. */
+const READS_AND_WRITES = /or_?create/i
+
+function chainOf(read: ReportedStep, write: ReportedStep): Frame[] {
+  const [before = [], after = []] = [read, write].map(({ stack }) => stack?.filter(({ isOwn }) => isOwn))
+  // One call of the ORM has sent both statements, as `set` does for a relation.
+  const isOneCall = write.stack?.[0]?.isOwn === true && digest(before) === digest(after)
+  const common = after.findIndex((frame, at) => {
+    const lines = before.flatMap(({ file, name, line }) =>
+      file === frame.file && name === frame.name ? line : [],
+    )
+    if (!lines.includes(frame.line)) return lines.length > 0
+    return at === 0 && (isOneCall || READS_AND_WRITES.test(enclosingLines(frame)[0] ?? ''))
+  })
+  return after.slice(0, common + 1)
+}
+
+/** Matches names that several functions of one file may share. */
+const ANONYMOUS = /^(|handler?|resolve|execute|eval|fn)$|<(anonymous|lambda|module|main|top|class|computed)/
+const ADDS_MIDDLEWARE = /^[\w.]*\.(use|addHook)\(|createMiddleware/
+
+function functionOf(frame: Frame): string | undefined {
+  if (!ANONYMOUS.test(frame.name ?? '')) return frame.name
+  return enclosingLines(frame).some((line) => ADDS_MIDDLEWARE.test(line)) ? 'middleware' : undefined
+}
+
+/** Returns the line of a frame, and the lines that open the blocks around it, as their indentation shows. */
+function enclosingLines({ file, line }: Frame): string[] {
+  const found: string[] = []
+  let depth = Number.POSITIVE_INFINITY
+  for (const text of (textOf(file) ?? '').split('\n').slice(0, line).reverse()) {
+    const indentation = text.search(/\S/)
+    if (indentation < 0 || indentation >= depth) continue
+    depth = indentation
+    found.push(text.trim())
+  }
+  return found
+}
+
+function sorted(texts: Iterable<string>): string[] {
+  return [...new Set(texts)].sort()
+}
