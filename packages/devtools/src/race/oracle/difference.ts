@@ -5,8 +5,6 @@ import type { RunOutcome } from './outcome.ts'
 /** Matches the placeholder name of a generated value, such as an id. */
 export const GENERATED = /#[0-9a-z]{12,}/g
 
-const TIMESTAMP = /\d{4}-\d\d-\d\d[T ][\d:.]+/g
-
 /** One difference between two outcomes. The `instead` fields hold the values of the serial order. */
 export type OutcomeChange =
   | {
@@ -119,10 +117,11 @@ export function harmOf(change: OutcomeChange): Harm {
 export function signatureOf({ changes, harm }: Difference): string {
   const worst = changes.filter((change) => harmOf(change) === harm)
   const texts = worst.map((change) => {
+    // No serial order has a surplus row, so none has shown which of its values vary.
+    if (change.kind === 'surplus row') return `${change.kind} of ${change.table}`
     const text = JSON.stringify(change.kind === 'result' ? resultEvidence(change, harm) : change)
     // The distance to a fixed time changes from one replay to the next.
-    // No serial order has a surplus row, so none has shown that its timestamps vary.
-    return (change.kind === 'surplus row' ? text.replace(TIMESTAMP, '<time>') : text)
+    return text
       .replace(GENERATED, '#')
       .replace(change.kind === 'row' ? /<now [^<>]* s>/g : /<now[^<>]*>/g, '<time>')
   })
