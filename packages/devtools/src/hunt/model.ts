@@ -16,6 +16,9 @@ export const THRIFT = 'THRIFT'
 /** A statement belongs to a request if it follows the response, or the previous statement, within this time. */
 export const TRAIL_MS = 60
 
+/** The recording omits longer parameters, because they hardly identify a row. */
+export const KEY_LENGTH_MAX = 200
+
 export interface AdapterSettings {
   readonly socket: string
   readonly root: string

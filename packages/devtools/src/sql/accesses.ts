@@ -1,13 +1,15 @@
 /** Resolves statements to the tables that they read and write, through views, functions and triggers. */
 import { analyze, type Statement } from './analyze.ts'
 import { bodyOf, type SqlCatalog } from './catalog.ts'
-import { columnOf, keyText } from './conditions.ts'
+import { columnOf, keyText, type Operand } from './conditions.ts'
 import type { Reference } from './references.ts'
 
 /** The table of an access that is not understood. It conflicts with every table. */
 export const ANY_TABLE = '*'
 
-export interface TableAccess extends Omit<Reference, 'keys' | 'alias'> {
+export interface TableAccess extends Omit<Reference, 'keys' | 'assigned' | 'alias'> {
+  /** The plain values that an update sets, as they were sent. */
+  readonly assigned: ReadonlyMap<string, unknown>
   /** The values that identify the rows, in the form of `keyText`. */
   readonly keys: ReadonlyMap<string, string>
   /** Orders the accesses of one text. Accesses that share a snapshot or are atomic have the same number. */
@@ -22,6 +24,7 @@ const UNKNOWN: TableAccess = {
   kind: 'read',
   columns: ['*'],
   sets: undefined,
+  assigned: new Map(),
   keys: new Map(),
   condition: undefined,
   locks: false,
@@ -67,13 +70,21 @@ class Resolver {
     for (const access of own) if (access.kind !== 'read') this.#addAccess(access)
   }
 
-  #bound({ keys, alias, ...reference }: Reference, values: readonly unknown[]): TableAccess {
+  #bound({ keys, assigned, alias, ...reference }: Reference, values: readonly unknown[]): TableAccess {
+    const sent = (operand?: Operand) =>
+      operand && ('literal' in operand ? operand.literal : values[operand.parameter - 1])
     const bound = keys.flatMap(([column, operand]) => {
-      const text = keyText('literal' in operand ? operand.literal : values[operand.parameter - 1])
+      const text = keyText(sent(operand))
       // A condition on a column that the statement changes does not identify the row for others.
       return text === undefined || reference.sets?.includes(column) ? [] : [[column, text] as const]
     })
-    return { ...reference, keys: new Map(bound), order: 0, isDirect: this.#open.size === 0 }
+    return {
+      ...reference,
+      assigned: new Map(assigned.map(([column, operand]) => [column, sent(operand)])),
+      keys: new Map(bound),
+      order: 0,
+      isDirect: this.#open.size === 0,
+    }
   }
 
   #addAccess(access: TableAccess): void {

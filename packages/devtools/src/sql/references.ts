@@ -16,6 +16,8 @@ export interface Reference {
   readonly columns: readonly string[]
   /** The columns that an update sets. Undefined for reads, and for writes of whole rows. */
   readonly sets: readonly string[] | undefined
+  /** The columns that an update or an upsert sets to a plain value. The value is undefined for NULL. */
+  readonly assigned: readonly (readonly [column: string, value: Operand | undefined])[]
   /** Values that all affected rows have. They come from equality conditions, or from a single inserted row. */
   readonly keys: readonly (readonly [column: string, value: Operand])[]
   readonly condition: SqlNode | undefined
@@ -125,6 +127,7 @@ export function referencesOf(tree: SqlNode): Reference[] {
         kind: 'read',
         columns: columnsOf(alias),
         sets: undefined,
+        assigned: [],
         // Without the catalog, a column without a qualifier can be attributed only if there is one table.
         keys: equalities.flatMap(([{ qualifier, name }, value]) =>
           (qualifier === undefined ? isAlone : qualifier === alias) ? [[name, value] as const] : [],
@@ -166,6 +169,7 @@ function writeOf(type: string, node: SqlNode): Partial<Reference> {
   return {
     kind: conflict.action === 'ONCONFLICT_UPDATE' ? 'upsert' : 'insert',
     keys: keys.filter(([column]: [string]) => unique.includes(column)),
+    assigned: assignmentsOf(conflict.targetList ?? [], keys).assigned,
     computes: assignmentsOf(conflict.targetList ?? []).computes,
     yields: true,
   }
@@ -183,10 +187,20 @@ function mergeOf(node: SqlNode): Partial<Reference> {
   return { ...keys, kind: 'update', ...assignmentsOf(clauses.flatMap(({ targetList = [] }) => targetList)) }
 }
 
-function assignmentsOf(targets: readonly SqlNode[]): Pick<Reference, 'sets' | 'computes'> {
+/** @param excluded the values of the row that an upsert has proposed */
+function assignmentsOf(
+  targets: readonly SqlNode[],
+  excluded: Reference['keys'] = [],
+): Pick<Reference, 'sets' | 'assigned' | 'computes'> {
   const all = targets.map(({ ResTarget }) => ResTarget)
   return {
     sets: all.map(({ name }) => name),
+    assigned: all.flatMap(({ name, val }) => {
+      const source = columnOf(val)
+      const proposed = excluded.find(([column]) => source?.qualifier === 'excluded' && source.name === column)
+      const value = operandOf(val) ?? proposed?.[1]
+      return value !== undefined || val?.A_Const?.isnull ? [[name, value] as const] : []
+    }),
     computes: all.some(({ name, val }) =>
       findNodes(val, 'A_Expr').some(({ lexpr }) => columnOf(lexpr)?.name === name),
     ),

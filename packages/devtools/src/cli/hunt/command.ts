@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { plural } from 'holdfast/internal'
 import { type Command, EXIT, hasFlag, textValue, usageError, wholeNumber } from 'holdfast/internal/cli'
-import { conflictsOf } from '../../hunt/plan/conflicts.ts'
+import { conflictsOf, pairsLeftOut } from '../../hunt/plan/conflicts.ts'
 import { crashSuspects } from '../../hunt/plan/crash-suspects.ts'
 import { ConflictNames } from '../../hunt/plan/names.ts'
 import { type Suspect, suspectsOf } from '../../hunt/plan/suspects.ts'
@@ -62,6 +62,10 @@ export const huntCommand: Command = {
       value: 'N',
       summary: 'the time limit for the search, after the recording; default 300',
     },
+    'all-pairs': {
+      type: 'boolean',
+      summary: 'search every conflict between two different routes; default: only refusals and overwrites',
+    },
     schedules: {
       type: 'string',
       value: 'N',
@@ -120,6 +124,7 @@ export const huntCommand: Command = {
       out,
       accepted: readAccepted(out),
       fresh: hasFlag(invocation, 'fresh'),
+      isAllPairs: hasFlag(invocation, 'all-pairs'),
       width,
     }
     const allow = textValue(invocation, 'allow')?.split(',') ?? []
@@ -153,6 +158,7 @@ export const huntCommand: Command = {
         notSearched: unsearchedOf(report),
         gaps: gaps.map((gap) => ({ ...gap, accepted: report.accepted.get(gap.id) })),
         conflicts: conflictResultsOf(report).length,
+        pairsLeftOut: report.pairsLeftOut,
         runs: hunted.runs,
         secondsNeeded: report.secondsNeeded,
         suspects: hunted.suspects,
@@ -198,10 +204,11 @@ async function runHunt(
   progress: Progress,
   options: Omit<ConfirmOptions, 'signal' | 'known' | 'progress' | 'advance'> & {
     readonly fresh: boolean
+    readonly isAllPairs: boolean
     readonly width: number
   },
 ): Promise<Hunted> {
-  const { schedules, remedies, out, fresh, seconds, accepted, width } = options
+  const { schedules, remedies, out, fresh, seconds, accepted, width, isAllPairs } = options
   const project = { ...given, progress: progress.say }
   const recording = await untilCtrlC((stop) => recordRun(project, stop))
   signal.throwIfAborted()
@@ -209,9 +216,10 @@ async function runHunt(
   const suspects = suspectsOf(calls, project.root)
   progress.showSuspects(suspects, width)
   const names = new ConflictNames(calls)
-  const predicted = conflictsOf(calls, names)
+  const predicted = conflictsOf(calls, names, isAllPairs)
+  const leftOut = isAllPairs ? 0 : pairsLeftOut(calls, predicted)
   const all = [...predicted, ...crashSuspects(calls)]
-  const settings = [project.command, project.serve, project.allow, schedules, remedies, out]
+  const settings = [project.command, project.serve, project.allow, schedules, remedies, out, isAllPairs]
   // A race that is no longer accepted has no file yet.
   const isUsable = (result: ConflictResult | undefined) =>
     !fresh && result?.findings.every((one) => one.file !== undefined || !fails(standingOf(one, accepted)))
@@ -233,13 +241,14 @@ async function runHunt(
   await confirmation.run()
   const results = new Map(all.map((one) => [one, remembered.get(one) ?? confirmation.resultOf(one)]))
   const problems = problemsOf(recording, project.serve !== undefined)
-  if (predicted.length + problems.length === 0 && !writesAtomically(recording))
+  if (predicted.length + leftOut + problems.length === 0 && !hasSeenWriters(recording))
     problems.push('the tests wrote to the database, but there was nothing to search for races')
   const gaps = gapsOf(results)
   cache.remember(results, settings, gaps)
   const { progress: reached, runs } = confirmation
   return {
     gaps,
+    pairsLeftOut: leftOut,
     suspects,
     runs,
     secondsNeeded: reached.left > 0 && !signal.aborted ? secondsNeeded(reached, all.length) : undefined,
@@ -257,11 +266,12 @@ async function runHunt(
 }
 
 /**
- * True if nothing can come between the statements of a call that writes, because it has only one. A table that only
- * the tests write shows that they bypass the recorded calls.
+ * True if a recording without a conflict may pass: a call reads and writes, or each call that writes has only one
+ * statement. In the second case, a table that only the tests write shows that they bypass the recorded calls.
  */
-function writesAtomically({ calls, outsideWrites }: HuntRecording): boolean {
+function hasSeenWriters({ calls, outsideWrites }: HuntRecording): boolean {
   const writers = calls.filter(({ commits }) => commits > 0)
+  if (writers.some((call) => usesOf(call).some(({ writes }) => !writes))) return true
   const written = writers.flatMap((call) =>
     usesOf(call).flatMap(({ table, writes }) => (writes ? table : [])),
   )

@@ -4,6 +4,9 @@
  * SQL text cannot prove that a lock works, because the locked row may not exist. A lock therefore only makes a
  * conflict less suspicious, and the search decides whether there is a race.
  *
+ * By default, a route meets itself, a refusal meets its cause, and a write that carries an old value meets a few
+ * routes that change that value. So the conflicts grow with the routes, and not with their pairs.
+ *
  * Most tests create their own rows, so two different calls conflict by their tables and columns, whatever their keys.
  *
  * @see Warszawski, Bailis 2017, ACIDRain: Concurrency-Related Attacks on Database-Backed Web Applications
@@ -24,8 +27,9 @@ import {
   withOtherUser,
 } from './examples.ts'
 import type { ConflictNames, Relation } from './names.ts'
-import { type Split, splitsOf } from './splits.ts'
-import { onAnyRow, type Use, usesOf } from './uses.ts'
+import { onAnyRow } from './new-ids.ts'
+import { overwrites, type Split, splitsOf } from './splits.ts'
+import { type Use, usesOf } from './uses.ts'
 
 /** What a conflict looks like, the most suspicious first. */
 export const SUSPICIONS = [
@@ -49,6 +53,8 @@ export interface Conflict {
   readonly examples: readonly Example[]
   /** The statements that an example must send, and the table in which its calls must use a common row. */
   readonly split?: Split
+  /** True if two different routes meet only because the first may overwrite the second. */
+  readonly isOverwrite?: boolean
 }
 
 const EXAMPLES_MAX = 8
@@ -57,10 +63,20 @@ interface Sighting extends Omit<Conflict, 'examples' | 'routes'> {
   readonly examples: () => readonly Example[]
 }
 
-/** Returns each conflict once, the most suspicious first. */
-export function conflictsOf(calls: readonly RecordedCall[], names: ConflictNames): Conflict[] {
+/** So many rivals show that a write overwrites others. One fix protects the rest too. */
+const RIVALS_MAX = 3
+
+/**
+ * Returns each conflict once, the most suspicious first.
+ * @param isAllPairs includes every conflict between two different routes
+ */
+export function conflictsOf(
+  calls: readonly RecordedCall[],
+  names: ConflictNames,
+  isAllPairs = false,
+): Conflict[] {
   const branches = branchesOf(calls)
-  const anyRow = new Map(branches.map(([call]) => [call, onAnyRow(usesOf(call))]))
+  const anyRow = new Map(branches.map(([call]) => [call, onAnyRow(call)]))
   const sighted = (
     relation: Relation,
     [a, b]: Example,
@@ -82,8 +98,11 @@ export function conflictsOf(calls: readonly RecordedCall[], names: ConflictNames
     ]
     return relations.flatMap(([relation, all]) => (all[0] ? sighted(relation, all[0], () => all) : []))
   })
-  const together = branches.flatMap((one: Branch, at) =>
+  const mayMeet = ([a]: Branch, [b]: Branch) =>
+    isAllPairs || a.name === b.name || mayOverwrite(a, b) || mayOverwrite(b, a)
+  const together = branches.flatMap((one, at) =>
     branches.slice(at).flatMap((other) => {
+      if (!mayMeet(one, other)) return []
       let known: Example[] | undefined
       const examples = () => (known ??= meetingsOf(one, other, calls))
       const both = ([a, b]: Example, usesIn?: (call: RecordedCall) => readonly Use[]) => [
@@ -95,22 +114,49 @@ export function conflictsOf(calls: readonly RecordedCall[], names: ConflictNames
       return [...both([one[0], other[0]], (call) => anyRow.get(call) ?? []), ...(near ? both(near) : [])]
     }),
   )
-  const all = [...grouped([...refusalSightings(calls), ...alone, ...together], ({ id }) => id).values()]
-  // Each example costs its serial runs. So prefer one that is needed anyway, and then one with many conflicts.
-  const worth = new Map<Sighting['examples'], number>()
-  for (const examples of all.flatMap((same) => [...new Set(same.map((one) => one.examples))]))
-    worth.set(examples, (worth.get(examples) ?? 0) + 1)
-  return all
-    .sort((a, b) => a.length - b.length)
-    .flatMap((same) => {
-      const conflict = merged(
-        same.sort((a, b) => (worth.get(b.examples) ?? 0) - (worth.get(a.examples) ?? 0)),
-      )
-      const chosen = same.find((one) => one.examples().includes(conflict?.examples[0] as Example))
-      if (chosen !== undefined) worth.set(chosen.examples, (worth.get(chosen.examples) ?? 0) + all.length)
-      return conflict ?? []
-    })
+  const ofOneRoute = together.filter(({ pair: [a, b] }) => a === b)
+  const chosen = isAllPairs ? together : [...ofOneRoute, ...overwritesAmong(together)]
+  return [...grouped([...refusalSightings(calls), ...alone, ...chosen], ({ id }) => id).values()]
+    .flatMap((same) => merged(same) ?? [])
     .sort(bySuspicion)
+}
+
+/** Counts the pairs of different routes that have a conflict, but none among `searched`. */
+export function pairsLeftOut(calls: readonly RecordedCall[], searched: readonly Conflict[]): number {
+  const keyOf = (routes: readonly string[]) => String(routes.toSorted())
+  const covered = new Set(
+    searched.flatMap(({ examples }) => examples.map((example) => keyOf(example.map(({ name }) => name)))),
+  )
+  const all = branchesOf(calls).map(([call]) => ({ name: call.name, uses: onAnyRow(call) }))
+  const leftOut = new Set<string>()
+  for (const one of all)
+    for (const other of all) {
+      const key = keyOf([one.name, other.name])
+      if (one.name === other.name || covered.has(key) || leftOut.has(key)) continue
+      if (splitsOf(one.uses, other.uses).length > 0) leftOut.add(key)
+    }
+  return leftOut.size
+}
+
+/** A quick test that ignores the keys, and the order of the statements. */
+function mayOverwrite(call: RecordedCall, rival: RecordedCall): boolean {
+  const [own, theirs] = [usesOf(call), usesOf(rival).filter(({ writes }) => writes)]
+  return own.some(
+    (write) => write.writes && theirs.some((one) => own.some((read) => overwrites(read, write, one))),
+  )
+}
+
+/** Keeps a few rivals for each write that can overwrite another route's. They change different columns if possible. */
+function overwritesAmong(all: readonly Sighting[]): Sighting[] {
+  const overwriting = all.filter(({ pair: [a, b], split }) => a !== b && split?.overwrite !== undefined)
+  const byWrite = grouped(overwriting, ({ pair, split }) => `${pair[0]} ${split?.overwrite?.statement}`)
+  return [...byWrite.values()].flatMap((same) => {
+    const byRival = [...grouped(same, ({ pair }) => pair[1]).values()] as [Sighting, ...Sighting[]][]
+    return varied(byRival, ([{ split }]) => String(split?.rival.changed), byRival.length)
+      .slice(0, RIVALS_MAX)
+      .flatMap((sightings) => sightings.filter(({ id }) => id === sightings[0].id))
+      .map((one) => ({ ...one, isOverwrite: true }))
+  })
 }
 
 export function bySuspicion(a: Pick<Conflict, 'suspicion'>, b: Pick<Conflict, 'suspicion'>): number {

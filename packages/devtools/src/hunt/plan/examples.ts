@@ -4,6 +4,7 @@ import type { RecordedCall } from '../model.ts'
 import { grouped, pathOf } from '../record/calls.ts'
 import { userOf, withCredentialsOf } from '../record/credentials.ts'
 import { moved, withTokensOf } from './move.ts'
+import { needsIdFrom } from './new-ids.ts'
 import { conflicts, type Use, usesOf } from './uses.ts'
 
 /** Two calls to interleave. The search starts from the rows that were recorded before the first call. */
@@ -107,7 +108,7 @@ function nearestPairs(
     .flatMap((a) => rivalsOf(a).flatMap((b): Example[] => (a === b ? [] : [a.id < b.id ? [a, b] : [b, a]])))
     .sort((x, y) => distance(x) - distance(y))
     .slice(0, NEAREST)
-    .filter(([a, b]) => !isSameRequest(a, b))
+    .filter(([a, b]) => !isSameRequest(a, b) && !needsIdFrom(a, b))
 }
 
 /** The recording of a forked test has no bodies. */
@@ -161,7 +162,7 @@ export function refusalsOf(calls: readonly RecordedCall[]): Example[] {
       const cause =
         earlier.findLast((one) => usesOf(one).some((use) => use.table === last?.table && isRead(use))) ??
         earlier.findLast((one) => usesOf(one).some(isRead))
-      return cause === undefined ? [] : [[cause, refused]]
+      return cause === undefined || needsIdFrom(cause, refused) ? [] : [[cause, refused]]
     })
 }
 

@@ -51,11 +51,7 @@ export class ConflictNames {
   }
 
   /** @param routes the interrupted route and its rival */
-  idOf(
-    relation: Relation,
-    [own = '', other = '']: readonly string[],
-    { first, next, rival, orphan }: Split,
-  ): string {
+  idOf(relation: Relation, [own = '', other = '']: readonly string[], { first, next, rival }: Split): string {
     // After two runs of a middleware have met, it does not matter with what their routes go on.
     if (this.#isEverywhere(first) && this.#isEverywhere(rival) && first.table !== next.table)
       return [relation, first.statement, rival.statement].join(' ')
@@ -65,15 +61,7 @@ export class ConflictNames {
     const callers = this.#stacksOf(other, rival)[0]?.slice(0, RIVAL_CALLERS)
     const rivalCode = this.isShared(rival) ? '' : (callers ?? other)
     const code = known ?? (isShared ? '' : own)
-    return [
-      relation,
-      code,
-      first.statement,
-      next.statement,
-      rivalCode,
-      rival.statement,
-      orphan?.statement,
-    ].join(' ')
+    return [relation, code, first.statement, next.statement, rivalCode, rival.statement].join(' ')
   }
 
   /** Returns the routes that send these two statements of `route` from the same code. */

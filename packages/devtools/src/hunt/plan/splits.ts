@@ -16,8 +16,8 @@ export interface Split {
   readonly next: Use
   /** The rival's use that conflicts with `first`. */
   readonly rival: Use
-  /** If the rival deletes the row or changes its key, the next write of the call. It may fail without that row. */
-  readonly orphan?: Use | undefined
+  /** The later write of the call that would undo the rival's, with a value from `first`. */
+  readonly overwrite?: Use | undefined
   /** How many statements the call sends before the rival runs. */
   readonly steps: number
 }
@@ -35,11 +35,10 @@ export function splitsOf(own: readonly Use[], theirs: readonly Use[]): Split[] {
       const later = own.filter((use) => use.step > first.step && (isContested(use) || mayViolate(use)))
       // A plain read sees a write only after its commit, and a locked row is free only then.
       const afterCommit = first.locks ? later.find(({ unit }) => unit !== first.unit) : undefined
-      const removes = rival.kind === 'delete' || rival.sets?.some((column) => first.searched.includes(column))
-      const orphan = removes ? own.find((use) => use.writes && use.step > first.step) : undefined
+      const overwrite = later.find((use) => overwrites(first, use, rival))
       const nexts = new Set([first.locks && !rival.locks ? undefined : later[0], afterCommit])
       const splits = [...nexts].flatMap((next) =>
-        next ? { first, next, rival, orphan, steps: next.step } : [],
+        next ? { first, next, rival, overwrite, steps: next.step } : [],
       )
       // A call that writes and then checks is interrupted before its commit.
       const unseen = own.findLast(
@@ -50,6 +49,13 @@ export function splitsOf(own: readonly Use[], theirs: readonly Use[]): Split[] {
         : [...splits, { first, next: unseen, rival, steps: first.step + 1 }]
     }),
   )
+}
+
+/** True if `write` sets a column that the rival changes to a value from `read`, as the `save` of an ORM does. */
+export function overwrites(read: Use, write: Use, rival: Use): boolean {
+  if (read.writes || read.table !== write.table || rival.table !== write.table) return false
+  const isRead = (column: string) => read.columns.includes(column) || read.columns.includes('*')
+  return write.carried.some((column) => isRead(column) && rival.changed.includes(column))
 }
 
 /** True if the rival's new row cannot be the row that `use` gets through a generated id or a foreign key. */

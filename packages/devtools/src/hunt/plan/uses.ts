@@ -1,20 +1,19 @@
 /** Describes how a call uses tables and rows, and when the uses of two calls conflict. Pure. */
+import { unescape as decoded } from 'node:querystring'
 import type { StepStatement } from '../../race/scheduler/task.ts'
 import { type StepAccess, stepAccessesOf } from '../../race/search/step-accesses.ts'
-import { changesColumnsOf, isWrite, mayTouchSameRow } from '../../sql/accesses.ts'
+import { changesColumnsOf, isBookkeeping, isWrite, mayTouchSameRow } from '../../sql/accesses.ts'
 import { analyze } from '../../sql/analyze.ts'
 import { EMPTY_CATALOG } from '../../sql/catalog.ts'
 import { keyText } from '../../sql/conditions.ts'
 import { bareName, type DatabaseState, type TableState } from '../database-state.ts'
-import { digest, type RecordedCall } from '../model.ts'
+import { digest, KEY_LENGTH_MAX, type RecordedCall } from '../model.ts'
 
 export type Row = Readonly<Record<string, string | null | undefined>>
 
 export interface Use extends StepAccess {
   /** Names the statement by its table and columns. Values, and the columns that a read returns, are left out. */
   readonly statement: string
-  /** The columns of `keys`, which `onAnyRow` keeps. */
-  readonly searched: readonly string[]
   readonly writes: boolean
   readonly inserts: boolean
   /** True if the statement only joins this table, as the parent of another. */
@@ -25,11 +24,15 @@ export interface Use extends StepAccess {
   readonly isPinned: boolean
   /** The column that identifies a row of the table. */
   readonly primaryKey: string
+  /** The columns that a write sets to a value which the call may have read, or have derived from a read. */
+  readonly carried: readonly string[]
+  /** The columns to which a write may give a new value. */
+  readonly changed: readonly string[]
 }
 
-const FOREIGN_KEY = /(_id|Id)$/
+export const FOREIGN_KEY = /(_id|Id)$/
 
-interface Call extends Pick<RecordedCall, 'state'> {
+interface Call extends Pick<RecordedCall, 'state' | 'request' | 'image'> {
   readonly statements: readonly StepStatement[]
 }
 
@@ -41,20 +44,26 @@ export function usesOf(call: Call): Use[] {
   return [...uses]
 }
 
-function analyzed({ statements, state }: Call): Use[] {
+function analyzed(call: Call): Use[] {
+  const { statements, state } = call
   const catalog = state?.catalog ?? EMPTY_CATALOG
   return stepAccessesOf(withTestTransactionsAsReal(statements), catalog).map((access, index, all) => {
-    const { table, kind, keys, counts, at } = access
-    const rows = kind === 'insert' ? [] : rowsWith(keys, rowsOf(state, table))
+    const { table, kind, counts, at } = access
     const primaryKey = catalog.primaryKeys.find((one) => one.table === table)?.column ?? 'id'
+    const keys = new Map(access.keys)
+    // It makes no difference to other calls whether the server or the application chooses an id.
+    if (kind === 'insert' && !access.yields && isGenerated(keys.get(primaryKey), all.slice(0, index), call))
+      keys.delete(primaryKey)
+    const rows = kind === 'insert' ? [] : rowsWith(keys, rowsOf(state, table))
     const isPinned =
       rows.length === 1 &&
       !counts &&
       [...keys.keys()].some((one) => one === primaryKey || !FOREIGN_KEY.test(one))
     return {
       ...access,
+      ...columnsWrittenBy(access, rows[0]),
+      keys,
       statement: nameOf(access),
-      searched: [...keys.keys()],
       writes: isWrite(access),
       inserts: kind === 'insert',
       isJoinedParent:
@@ -72,6 +81,62 @@ function analyzed({ statements, state }: Call): Use[] {
       primaryKey,
     }
   })
+}
+
+/** A shorter id may be a constant, or the successor of a value that the call has read. */
+const GENERATED_ID = /^\S{16,}$/
+/** The versions 4 and 7 are random. Other ids may be a hash, which a second call would compute too. */
+const RANDOM_UUID = /^[\da-f]{8}-?[\da-f]{4}-?[47][\da-f-]{19,21}$/
+
+/** True if the call has made this id up. Some ORMs look for a new id before they insert it. */
+function isGenerated(id: string | undefined, earlier: readonly StepAccess[], call: Call): boolean {
+  if (id === undefined || !GENERATED_ID.test(id) || sends(call, id)) return false
+  const isLookedUp = earlier.some(({ keys }) => [...keys.values()].includes(id))
+  // The recording of a forked test has no bodies.
+  return (
+    !isLookedUp ||
+    (RANDOM_UUID.test(id) && call.request !== undefined && call.image === undefined && !isStored(id, call))
+  )
+}
+
+function isStored(id: string, { state }: Call): boolean {
+  return Object.values(state?.tables ?? {}).some(({ rows }) => rows.some((row) => row.includes(id)))
+}
+
+/** True if the request has this value in its path, its query, a header or its body. */
+export function sends({ request }: Pick<Call, 'request'>, value: string): boolean {
+  const text = [request?.url, request?.body, ...Object.values(request?.headers ?? {})].join(' ')
+  if (GENERATED_ID.test(value) && decoded(text).toLowerCase().includes(value)) return true
+  return text.split(/[^\w-]+/).some((word) => comparable(word) === comparable(value))
+}
+
+function columnsWrittenBy(
+  { sets, assigned }: StepAccess,
+  row: Row | undefined,
+): Pick<Use, 'carried' | 'changed'> {
+  const columns = (sets ?? [...assigned.keys()]).filter((column) => !isBookkeeping(column))
+  const isKept = (column: string) =>
+    assigned.has(column) && row !== undefined && isSameValue(assigned.get(column), row[column])
+  // A number or a document is often computed from the old one. A new text comes from the request.
+  const isDerived = (column: string) =>
+    assigned.has(column) &&
+    !FOREIGN_KEY.test(column) &&
+    /^(-?[\d.]+$|[[{])/.test(String(assigned.get(column) ?? row?.[column]))
+  return {
+    carried: columns.filter((column) => isKept(column) || isDerived(column)),
+    changed: columns.filter((column) => !isKept(column)),
+  }
+}
+
+/** The recording omits NULL, binary values and long texts. */
+function isSameValue(sent: unknown, stored: string | null | undefined): boolean {
+  if (sent === undefined || sent === null)
+    return (stored ?? undefined) === undefined || String(stored).length > KEY_LENGTH_MAX
+  if (sent instanceof Date) return sent.getTime() === Date.parse(String(stored))
+  const text = comparable(sent)
+  return text === undefined
+    ? Date.parse(String(sent)) === Date.parse(String(stored))
+    : text === comparable(stored)
 }
 
 function nameOf({ kind, table, keys, sets, columns, locks, computes, yields, counts }: StepAccess): string {
@@ -99,24 +164,11 @@ export function conflicts(a: Use, b: Use): boolean {
   return (a.locks && b.locks) || (a.writes && changesColumnsOf(a, b)) || (b.writes && changesColumnsOf(b, a))
 }
 
-/** True if the server will choose the id of the new row, or if `onAnyRow` has removed the keys that would tell. */
+/** True if the id of the new row is generated, or if `onAnyRow` has removed the keys that would tell. */
 function addsOtherRow(insert: Use, { isPinned, keys, primaryKey }: Use): boolean {
   return (
     insert.inserts && isPinned && !insert.keys.has(primaryKey) && (keys.has(primaryKey) || keys.size === 0)
   )
-}
-
-/**
- * Returns the uses as if the caller could name any row. Uses of a row that the call has just inserted are omitted,
- * because no other call knows that row yet.
- */
-export function onAnyRow(uses: readonly Use[]): Use[] {
-  const isNew = ({ table, at, keys, rows, inserts }: Use): boolean =>
-    !inserts &&
-    keys.size > 0 &&
-    rows.length === 0 &&
-    uses.some((one) => one.inserts && one.table === table && one.at < at)
-  return uses.filter((use) => !isNew(use)).map((use) => ({ ...use, keys: new Map() }))
 }
 
 /** Returns the tables in which the statements of two calls, which have run on `state`, conflict on a row. */

@@ -19,6 +19,7 @@ import {
   type DatabaseAddress,
   databaseName,
   type HttpRequest,
+  KEY_LENGTH_MAX,
   type RecordedCall,
   TRAIL_MS,
 } from '../model.ts'
@@ -390,7 +391,7 @@ function callOf(call: Open, id: number, background: ReadonlySet<string>): Record
 
 /** Returns a parameter that may identify a row. Omitting the others can cause a needless search, but hides no race. */
 function keyValue(value: unknown): string | undefined {
-  return typeof value === 'object' || String(value).length > 200 ? undefined : String(value)
+  return typeof value === 'object' || String(value).length > KEY_LENGTH_MAX ? undefined : String(value)
 }
 
 function failure(reason: string): Error {

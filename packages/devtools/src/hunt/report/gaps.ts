@@ -20,7 +20,12 @@ export function gapsOf(results: ReadonlyMap<Conflict, ConflictResult>): Gap[] {
       const table = conflict.split?.first.table
       if (result.kind !== 'apart' || table === undefined || pair[0] === pair[1]) return []
       // Branches of two routes can exclude each other, so one meeting of the routes is enough.
-      const hasMet = alike.some((one) => one.result.met?.includes(table))
+      // One rival is enough for a write that overwrites others.
+      const rivals = all.filter(
+        (one) =>
+          conflict.isOverwrite && one.conflict.isOverwrite && one.conflict.pair[0] === conflict.pair[0],
+      )
+      const hasMet = [...alike, ...rivals].some((one) => one.result.met?.includes(table))
       const isLesser = alike.some((one) => one.conflict.split && bySuspicion(one.conflict, conflict) < 0)
       const reason = `they did not meet on a row of ${table === ANY_TABLE ? 'any table' : table}: ${result.reason}`
       return hasMet || isLesser

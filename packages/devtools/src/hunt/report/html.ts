@@ -12,6 +12,7 @@ import {
   findingsOf,
   type HuntReport,
   isComplete,
+  leftOutTexts,
   openGapsOf,
   type PairGroup,
   pairText,
@@ -45,7 +46,7 @@ export function huntHtml(report: HuntReport): string {
 <title>${escaped(verdictOf(report))} · holdfast hunt</title>
 <style>${STYLE}</style>
 <header><small>holdfast hunt</small><h1 class="${tone}">${escaped(verdictOf(report))}</h1>
-<p class="muted">${escaped(countTexts(report).join(' · '))}</p></header>
+<p class="muted">${[countTexts(report).join(' · '), ...leftOutTexts(report)].map(escaped).join('<br>')}</p></header>
 ${all.length < 2 ? '' : `<nav class="panel">${all.map(({ finding, standing }) => link(finding, standing)).join('\n')}</nav>`}
 ${all.map(({ finding, standing }) => card(finding, standing, report)).join('\n')}
 ${groups('Gaps', gaps)}${gaps.length === 0 ? '' : `<p>To accept these gaps, run <code>${escaped(acceptGapsCommand(report))}</code>.</p>`}

@@ -26,6 +26,8 @@ export interface HuntReport {
   readonly outsideWrites?: readonly string[]
   readonly results: readonly ReportedResult[]
   readonly gaps?: readonly Gap[]
+  /** The pairs of different routes that only --all-pairs would search. */
+  readonly pairsLeftOut?: number
   /** Set if the time has expired: the limit that would have been enough. */
   readonly secondsNeeded?: number | undefined
   /** Reasons why the recording is not complete. */
@@ -152,6 +154,15 @@ export function countTexts(report: HuntReport): string[] {
   ]
 }
 
+/** Returns the line that says what the default search has left out, or nothing. */
+export function leftOutTexts({ pairsLeftOut: count = 0 }: HuntReport): string[] {
+  return count === 0
+    ? []
+    : [
+        `Left out: ${plural(count, 'pair')} of different routes. --all-pairs searches ${count === 1 ? 'it' : 'them'}.`,
+      ]
+}
+
 /** Returns a line for each label of a call, and one for the writes outside calls. */
 export function coverageTexts({ calls = [], outsideWrites = [] }: HuntReport): string[] {
   const lines = calls.map(({ name, recorded, searched, leftOut }) =>
@@ -172,6 +183,7 @@ export function coverageTexts({ calls = [], outsideWrites = [] }: HuntReport): s
 export function coverageNotes(report: HuntReport): string[] {
   return [
     ...coverageTexts(report),
+    ...leftOutTexts(report),
     ...unsearchedOf(report).flatMap(({ text, pairs }) =>
       pairs.map((pair) => `not searched: ${pair} (${text})`),
     ),

@@ -14,6 +14,7 @@ import {
   failuresOf,
   findingsOf,
   type HuntReport,
+  leftOutTexts,
   openGapsOf,
   type PairGroup,
   pairText,
@@ -161,6 +162,7 @@ export function summaryLines(report: HuntReport, width: number): string[] {
     )
       ? ['A and B ran in two processes, so locks in memory did not protect them.']
       : []),
+    ...leftOutTexts(report),
     `${verdictOf(report)}: ${countTexts(report).join(', ')}`,
   ]
 }

@@ -102,7 +102,7 @@ export class Agenda {
 
   /** Returns the parts of the default deeper search, each with the most suspicious job first. */
   deeper(): [Search['depth'], Job[]][] {
-    const all = this.conflicts.filter(({ relation }) => relation !== 'crash')
+    const all = this.conflicts.filter(({ relation, isOverwrite }) => relation !== 'crash' && !isOverwrite)
     const jobsOf = (some: readonly Conflict[]) => [...new Set(some.flatMap((one) => this.jobsOf(one)))]
     const isClean = ({ result }: Job) => result?.kind === 'clean' && result.findings.length === 0
     const searched = new Set(jobsOf(all).flatMap((job) => (job.seen ? routesOf(job) : [])))
