@@ -24,7 +24,7 @@ import { type Launched, launch, orUndefinedAfter, type Project, signalAll } from
 import { RowReader } from '../record/recorded-rows.ts'
 import { Copy } from './copy.ts'
 import { STALL_MS } from './runs.ts'
-import type { Server } from './searcher.ts'
+import type { Server } from './server.ts'
 
 type Outcome = Omit<Response, 'bytes'> | { readonly problem: string }
 

@@ -47,7 +47,8 @@ import { ForkedTests } from './forks.ts'
 import { Lanes } from './lanes.ts'
 import type { Observe } from './minimize.ts'
 import type { Search } from './search.ts'
-import { Searcher, type Server } from './searcher.ts'
+import { Searcher } from './searcher.ts'
+import type { Server } from './server.ts'
 
 export interface Host {
   /** False once a copy has ended or stopped replying. */

@@ -1,0 +1,249 @@
+/** Makes recorded actions ready to run on two copies: chooses their rows, their clock, their credentials and their processes. */
+import { isDeepStrictEqual } from 'node:util'
+import type { Interception } from '../../race/postgres/enqueue-query.ts'
+import { wallClock } from '../../race/scheduler/real-time.ts'
+import { CACHE_MS } from '../../race/search/schedule-runner.ts'
+import { type DatabaseState, type TableCache, writeDatabaseState } from '../database-state.ts'
+import { type Action, type CrashScenario, digest, type HuntScenario } from '../model.ts'
+import { imageAfter } from '../plan/images.ts'
+import type { Response } from '../protocols/send.ts'
+import { connectTo, storeOf } from '../proxy/upstream.ts'
+import { issuedBy, withRenewedCredentials } from '../record/credentials.ts'
+import type { RowReader } from '../record/recorded-rows.ts'
+import { plainResponse, plainRow } from './compared.ts'
+import { Replayer } from './crash-replayer.ts'
+import { observe, type PreparedRace } from './rehearse.ts'
+import type { Application, Server } from './server.ts'
+import { RESPONSE, withoutPlaces } from './unstable.ts'
+
+/**
+ * The ways to repeat an action, in the order in which they are tried:
+ * - `no cache` changes nothing, and requires two rehearsals to send the same number of statements.
+ * - `advancing clock` moves the clock forward between runs, so that cache entries expire.
+ * - `warm cache` changes nothing, and accepts that later runs use cached values.
+ * - `new login` repeats the login first, for applications that keep sessions in memory.
+ * - `recorded clock` sets the clock back to the time of the recording, so that expired tokens are valid.
+ */
+const SETTINGS = ['no cache', 'advancing clock', 'warm cache', 'new login', 'recorded clock'] as const
+/** `looping clock` returns to the time of the image again and again, for tokens that last less than a search. */
+const FORK_SETTINGS = ['recorded clock', 'looping clock', 'warm cache'] as const
+export type Setting = (typeof SETTINGS | typeof FORK_SETTINGS)[number]
+/** Longer than a second, so that serial runs still show which values depend on the time. */
+const LOOP_MS = 2_000
+/**
+ * The recorded clock of a fork starts so long after its image. Otherwise the rows that the test has just made would
+ * seem to be written by the first runs, and not by the later ones. It is enough for times in whole seconds.
+ */
+const AFTER_IMAGE_MS = 1_600
+
+/** Returns the settings to try, starting with the one that has worked last. */
+export function settingsFor(
+  { actions: [{ image }] }: HuntScenario | CrashScenario,
+  last: Setting,
+): Iterable<Setting> {
+  // Each fork starts from the same memory as its test, so only the clock can make a difference.
+  return image === undefined ? new Set([last, ...SETTINGS]) : FORK_SETTINGS
+}
+
+export class Preparer {
+  /** How often two actions have run. */
+  runs = 0
+  readonly #application: Application
+  readonly #store: ReturnType<typeof storeOf>
+  readonly #cache: TableCache = new Map()
+  /** Loads the rows. It ends when the clone is dropped. */
+  #client: ReturnType<typeof connectTo> | undefined
+  /** The places that vary by chance, for each pair of actions. */
+  readonly #unstable = new Map<string, Set<string>>()
+  /** For each pair of operations, the server that runs B. */
+  readonly #seconds = new Map<string, Server>()
+  /**
+   * How far the application's clock is moved forward. The value never decreases, because cache entries from
+   * earlier searches have to expire too.
+   */
+  #aheadMs = 0
+
+  constructor(application: Application) {
+    this.#application = application
+    this.#store = storeOf(application.database)
+    const [{ copy: a }, { copy: b }] = application.servers
+    b.lingers = a.lingers
+  }
+
+  /** Returns the places that the runs of these actions do not compare. The caller may add some. */
+  unstableOf(scenario: HuntScenario): Set<string> {
+    const key = pairKeyOf(scenario)
+    const places = this.#unstable.get(key) ?? new Set()
+    this.#unstable.set(key, places)
+    return places
+  }
+
+  setUnstable(scenario: HuntScenario, places: Set<string>): void {
+    this.#unstable.set(pairKeyOf(scenario), places)
+  }
+
+  /** Returns the scenario with the rows and credentials to use, and the means to send its requests one by one. */
+  async prepareCrash(
+    scenario: CrashScenario,
+    setting: Setting,
+    reader: RowReader,
+  ): Promise<[CrashScenario, Replayer]> {
+    const [server] = this.#application.servers
+    const clock = this.#clockOf(scenario, setting)
+    const actions: Action[] = []
+    for (const one of scenario.actions)
+      actions.push(setting === 'new login' ? await this.#logIn(server, one) : one)
+    const replayer = new Replayer({
+      copy: server.copy,
+      reader,
+      load: (state) => this.#load(state),
+      perform: async (action) => plainResponse((await server.perform(action, clock())).response as Response),
+    })
+    return [{ ...scenario, ...this.#forkedRows(scenario), actions: actions as [Action] }, replayer]
+  }
+
+  /**
+   * Loads the recorded rows and builds the `Race`. The `Race` has no `setup`, so the explorer restores these
+   * rows before each run.
+   */
+  async prepare(scenario: HuntScenario, setting: Setting, other?: Server): Promise<PreparedRace> {
+    const state = this.#forkedRows(scenario)?.state ?? this.#rowsOf(scenario)
+    const servers = [this.#application.servers[0], other ?? (await this.secondServer(scenario))] as const
+    const [a, b] = servers
+    const mayWait = this.#application.hasOutside || b === a.guest
+    a.copy.rival = mayWait ? b.copy : undefined
+    b.copy.rival = mayWait ? a.copy : undefined
+    const { actions: recorded } = scenario
+    const [first, second] = recorded
+    const unstable = this.unstableOf(scenario)
+    const clock = this.#clockOf(scenario, setting)
+    let aheadMs = 0
+    const tasks: Record<string, () => unknown> = {}
+    for (const [at, server] of servers.entries()) {
+      const given = recorded[at] as Action
+      const action = setting === 'new login' ? await this.#logIn(server, given) : given
+      const perform = this.#taskOf(server, action, () => aheadMs, action.isMoved ? first.image : undefined)
+      tasks['AB'.charAt(at)] = async () => withoutPlaces(await perform(), RESPONSE, unstable)
+    }
+    await this.#load(state)
+    return {
+      state,
+      writes: () => servers.map(({ copy }) => copy.writes),
+      name: `${first.name} × ${second.name}`,
+      definition: { store: this.#store, tasks },
+      aheadMs: () => {
+        this.runs += 1
+        aheadMs = clock()
+        return aheadMs
+      },
+      compared: ({ t, r }) => (unstable.has(t) ? [] : { t, r: withoutPlaces(plainRow(r), t, unstable) }),
+      rejectsServerErrors: true,
+      // Each fork starts from the memory of its image.
+      isSteady: first.image !== undefined && !this.#application.hasOutside,
+      remote: {
+        intercept: (interception: Interception) => {
+          for (const { copy } of servers) copy.interception = interception
+        },
+        drain: () => this.#drain(),
+      },
+    }
+  }
+
+  /**
+   * An operation is a closure over the ids and secrets that its own process has generated. If B behaves differently
+   * in the second copy, it runs beside A in the first. Two processes are better, because they share no mutex.
+   */
+  async secondServer(scenario: HuntScenario): Promise<Server> {
+    const [{ guest }, second] = this.#application.servers
+    const operations = scenario.actions.map(({ operation }) => operation)
+    if (guest === undefined || operations.includes(undefined)) return second
+    const behavior = async (server: Server) =>
+      observe(await this.prepare(scenario, 'warm cache', server), scenario)
+    const chosen =
+      this.#seconds.get(digest(operations)) ??
+      (isDeepStrictEqual(await behavior(second), await behavior(guest)) ? second : guest)
+    this.#seconds.set(digest(operations), chosen)
+    return chosen
+  }
+
+  /** Returns a function that tells how far ahead the application's clock is in the next run. */
+  #clockOf(scenario: HuntScenario | CrashScenario, setting: Setting): () => number {
+    // A token of a later call must not seem to come from the future.
+    const times = scenario.actions.flatMap(({ image = '', isMoved }) =>
+      isMoved ? [] : (this.#application.servers[0].timeOf?.(image) ?? []),
+    )
+    const atMs = times.length === 0 ? scenario.atMs : Math.max(...times)
+    if (setting === 'looping clock') return () => -Math.floor((wallClock() - atMs) / LOOP_MS) * LOOP_MS
+    const startMs = times.length === 0 ? atMs : atMs + AFTER_IMAGE_MS
+    const fixedMs = setting === 'recorded clock' ? startMs - wallClock() : 0
+    return () => {
+      if (setting === 'advancing clock') this.#aheadMs += CACHE_MS
+      return setting === 'advancing clock' ? this.#aheadMs : fixedMs
+    }
+  }
+
+  /** An image holds the ids of its own run of the tests, so it needs the rows of that run. */
+  #forkedRows({ actions: [{ image }] }: HuntScenario | CrashScenario) {
+    if (image === undefined) return undefined
+    const { operations } = this.#application.servers[0]
+    const state = operations.get(image)
+    if (state === undefined) throw new Error(`the call ${image} no longer uses the database`)
+    return { state, after: operations.get(imageAfter(image)) }
+  }
+
+  /** An operation is a closure over the ids of one run. It needs the rows of that run. */
+  #rowsOf({ actions, state }: HuntScenario): DatabaseState {
+    for (const { name, operation } of actions)
+      if (operation !== undefined && !this.#application.servers.every((one) => one.operations.has(operation)))
+        throw new Error(
+          `cannot repeat ${name}, because the second run of your command did not reach that call`,
+        )
+    return this.#application.servers[0].operations.get(actions[0].operation ?? '') ?? state
+  }
+
+  #taskOf(
+    server: Server,
+    action: Action,
+    aheadMs: () => number,
+    into: string | undefined,
+  ): () => Promise<unknown> {
+    const { copy } = server
+    return async () => {
+      const { response, value } = await copy.run(
+        action,
+        () => server.perform(action, aheadMs(), into),
+        (one) => one.response?.status ?? 200,
+      )
+      return response === undefined ? value : plainResponse(response)
+    }
+  }
+
+  async #logIn(server: Server, { request, login, ...action }: Action): Promise<Action> {
+    const { copy } = server
+    if (request === undefined || login === undefined) return { ...action, request }
+    await this.#load(login.state)
+    copy.phase = 'login'
+    try {
+      const { response } = await server.perform(login, 0)
+      const issued = issuedBy(response?.headers ?? {}, response?.body ?? '')
+      return { ...action, request: withRenewedCredentials(request, login.issued, issued) }
+    } finally {
+      copy.phase = 'frozen'
+    }
+  }
+
+  async #drain(): Promise<void> {
+    const [a, b] = this.#application.servers
+    for (const server of [a, b, a.guest]) await server?.copy.drain()
+  }
+
+  async #load(state: DatabaseState): Promise<void> {
+    await this.#drain()
+    this.#client ??= connectTo(this.#application.database)
+    await writeDatabaseState(await this.#client, state, this.#cache)
+  }
+}
+
+function pairKeyOf({ actions }: HuntScenario): string {
+  return digest(actions.map(({ name }) => name))
+}
