@@ -134,12 +134,14 @@ export interface RecordedCall extends CallStart, CallEnd, Pick<Action, 'kept' | 
 export interface StopCondition {
   readonly script: string
   readonly isForked?: boolean
-  /** The only tests that a forked command runs. */
+  /** The only tests that a forked command runs, or the only file of Jest or Vitest. */
   readonly tests?: readonly string[] | undefined
   /** The operations that must have been called, or the images that must exist. */
   readonly operations: readonly string[]
   /** The method and path of a request that must arrive, where `*` stands for any one segment. */
   readonly request?: string | undefined
+  /** Which of the requests that fit must arrive, from 1. The copy then reports that request, and its rows. */
+  readonly occurrence?: number | undefined
   /** The index of an HTTP server that must be listening. */
   readonly server?: number | undefined
   /** The fixed ports on which the command listens. */
@@ -154,6 +156,8 @@ export interface HuntScenario {
   readonly actions: readonly [Action, Action]
   readonly atMs: number
   readonly state: DatabaseState
+  /** True if the first action is the request at which the copies are paused. See `plan/own-test.ts`. */
+  readonly isInOwnTest?: boolean | undefined
   /** The statements of the actions that many routes share, if no lines are known. See `identity.ts`. */
   readonly shared?: readonly string[] | undefined
 }
@@ -214,8 +218,11 @@ export interface Gap {
   readonly remedy: string
 }
 
-/** Tells two operations in one process apart. The guest would otherwise run in the second copy. */
+/** Tells two calls in one process apart. The guest would otherwise run in the second copy. */
 export type Lane = 'own' | 'guest'
+
+/** Names the `Lane` of a request. The adapter removes this header. */
+export const LANE_HEADER = 'x-holdfast-lane'
 
 export const ONE_PROCESS =
   'A and B ran in one process, because their values differ between runs. A mutex in memory would have protected them'

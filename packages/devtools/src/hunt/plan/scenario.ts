@@ -1,7 +1,7 @@
 /** Turns recorded calls into what a search needs: actions, rows, and where to pause the command. Pure. */
 import { EMPTY_CATALOG } from '../../sql/catalog.ts'
 import type { DatabaseState } from '../database-state.ts'
-import type { Action, HuntScenario, RecordedCall, StopCondition } from '../model.ts'
+import { type Action, digest, type HuntScenario, type RecordedCall, type StopCondition } from '../model.ts'
 import { fits, segmentsOf } from '../protocols/requests.ts'
 import { writtenTables } from '../record/calls.ts'
 import { usesIssued } from '../record/credentials.ts'
@@ -17,8 +17,7 @@ export function canRunAt(example: Example, { script }: StopCondition): boolean {
 
 /**
  * Chooses where to pause the user's command for this search. The first choice is the test file's first
- * request, because it is reached soonest. The fallback is the suspected request, which may need stubs from
- * its own test.
+ * request, because it is reached soonest. The fallback is the very request, which may need the stubs of its test.
  */
 export function entriesOf(example: Example, { calls, exitCode }: HuntRecording): StopCondition[] {
   const { script, isTest } = example[0]
@@ -31,8 +30,19 @@ export function entriesOf(example: Example, { calls, exitCode }: HuntRecording):
   const first = calls.find(
     (call) => call.script === script && call.request !== undefined && call.statements.length > 0,
   )
-  const shapes = new Set([first, own].flatMap((call) => (call === undefined ? [] : patternOf(call, calls))))
-  return [...[...shapes].map((request) => ({ script, operations, request })), ...(listens ? [listening] : [])]
+  const at = (call: RecordedCall) => ({
+    script,
+    operations,
+    tests: isTest ? [script] : undefined,
+    request: patternOf(call, calls),
+  })
+  const { request } = at(own)
+  const { length } = calls.filter(
+    (one) => one.id <= own.id && one.script === script && one.request && fits(one.request, request),
+  )
+  const inTest = { ...at(own), occurrence: operations.length === 0 ? length : undefined }
+  const entries = [at(first ?? own), inTest, ...(listens ? [listening] : [])]
+  return [...new Map(entries.map((entry) => [digest(entry), entry])).values()]
 }
 
 /**

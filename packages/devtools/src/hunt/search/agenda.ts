@@ -21,6 +21,10 @@ export interface Job {
   readonly images: readonly string[]
   /** The remaining points at which to pause the application and try this job. Empty when the job has ended. */
   entries: readonly StopCondition[]
+  /** How many copies have failed to repeat the calls. */
+  failures: number
+  /** True if the calls are repeated with the request and the rows of the paused test. */
+  isInOwnTest?: boolean
   result?: ConflictResult
   /** The entry at which the first pass has searched the job, and what it has seen. */
   searchedAt?: StopCondition
@@ -33,6 +37,9 @@ const SERVED: StopCondition = { script: '', operations: [] }
 
 /** If so many examples meet and take other paths, the branches of the conflict probably exclude each other. */
 const NEAR_MISSES = 2
+
+/** If so many requests of a route fail even in their own tests, no further copies are started for it. */
+const OWN_TEST_FAILURES = 2
 
 const UNTRIED: ConflictResult = {
   kind: 'untried',
@@ -52,6 +59,8 @@ export class Agenda {
   readonly #jobs = new Map<Example, Job>()
   /** For the id of each conflict whose split has run, the job that has run it. */
   readonly #searchedBy = new Map<string, Job>()
+
+  readonly #ownTestFailures = new Map<string, number>()
 
   constructor(conflicts: readonly Conflict[], recording: HuntRecording, isServed: boolean) {
     this.conflicts = conflicts
@@ -98,6 +107,18 @@ export class Agenda {
     Object.assign(job, { searchedAt: entry, seen: { statements, met, passesFirst, hasNotes } })
     for (const id of result.kind === 'clean' ? conflicts : [])
       if (!this.#searchedBy.has(id)) this.#searchedBy.set(id, job)
+  }
+
+  /** Call this when a job has failed even in its own test. */
+  noteOwnTestFailure({ example: [{ name }] }: Job, result: ConflictResult): void {
+    const count = (this.#ownTestFailures.get(name) ?? 0) + 1
+    this.#ownTestFailures.set(name, count)
+    if (count < OWN_TEST_FAILURES) return
+    for (const job of this.#jobs.values()) {
+      if (job.example[0].name !== name || job.entries.length === 0) continue
+      job.entries = job.entries.filter(({ occurrence }) => occurrence === undefined)
+      if (job.entries.length === 0) job.result ??= result
+    }
   }
 
   /** Returns the parts of the default deeper search, each with the most suspicious job first. */
@@ -196,7 +217,7 @@ function jobOf(example: Example, relation: Relation, recording: HuntRecording, i
   const isForked = call.image !== undefined
   const scenario =
     isForked && relation === 'crash' ? crashScenarioOf(call, recording.calls) : { actions: example }
-  const job = { example, relation, images: imagesOf(scenario), deeper: [] }
+  const job = { example, relation, images: imagesOf(scenario), failures: 0, deeper: [] }
   const [reason] = example.flatMap(({ name, obstacles }) => [...obstacles].map((one) => `${name} ${one}`))
   if (reason !== undefined) return { ...job, entries: [], result: { kind: 'unknown', reason, findings: [] } }
   if (isServed || isForked) return { ...job, entries: isServed ? [SERVED] : forkEntries([]) }

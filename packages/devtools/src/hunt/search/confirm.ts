@@ -6,7 +6,8 @@
  * own entries have been tried.
  *
  * Jobs run on two copies of the application, which are called a host. A copy of a test command is paused at a point
- * called an entry. Starting the command is slow, so each host tries all open jobs, including those of other test files.
+ * called an entry. Starting the command is slow, so each host tries all open jobs, including those of other test files,
+ * unless it keeps failing them. The last entry of a request is that very request. See `plan/own-test.ts`.
  *
  * The phases are: the first pass, the checks for crashes, the deeper search, and the remedies.
  * Neither a finding nor an acceptance shortens a search. Otherwise, accepting one race would uncover the next.
@@ -14,18 +15,19 @@
 
 import { hasKind } from '../../sql/analyze.ts'
 import { shapeOf } from '../../sql/format.ts'
-import { digest, EARLIEST, type PairVerdict, type StopCondition } from '../model.ts'
+import { EARLIEST, type PairVerdict, type StopCondition } from '../model.ts'
 import type { Conflict } from '../plan/conflicts.ts'
 import { contestedTables } from '../plan/examples.ts'
 import { forkEntries, packImages } from '../plan/images.ts'
 import type { ConflictNames } from '../plan/names.ts'
-import { canRunAt, scenarioOf } from '../plan/scenario.ts'
+import { scenarioOf } from '../plan/scenario.ts'
 import type { Project } from '../record/launch.ts'
 import type { HuntRecording } from '../record/record.ts'
 import { withoutSecrets } from '../record/secrets.ts'
 import { Agenda, type Job } from './agenda.ts'
 import type { ConflictResult } from './cache.ts'
 import { checkForCrash } from './crash-finding.ts'
+import { canRun, Fitness, otherEntriesOf } from './fitness.ts'
 import { type Host, startingText, withHost } from './host.ts'
 import { Races, type RacesOptions } from './races.ts'
 import type { Search } from './search.ts'
@@ -162,34 +164,42 @@ export class Confirmation {
     all: readonly Conflict[],
     goesOn: () => boolean,
   ): Promise<void> {
-    const failed = new Set<Job>()
+    const fitness = new Fitness()
     for (const conflict of all)
       for (const job of this.#agenda.jobsOf(conflict)) {
         if (!goesOn()) return
         if (!this.#agenda.isOpen(conflict)) break
-        // After one failure, this host probably lacks the route, and other jobs would fail too.
-        const isHopeless =
-          job.result !== undefined || this.#agenda.jobsOf(conflict).some((one) => failed.has(one))
-        const isOwn = job.entries.some((one) => covers(entry, one))
-        if (job.entries.length === 0 || !canRun(job, entry) || (isHopeless && !isOwn)) continue
-        this.#options.advance(this.progress)
-        if (!(await this.#tryJob(host, entry, job))) failed.add(job)
+        if (job.entries.length === 0 || !canRun(job, entry)) continue
+        if (fitness.isWorthTrying(job, entry)) {
+          this.#options.advance(this.progress)
+          fitness.note(job, await this.#tryJob(host, entry, job))
+        } else job.entries = otherEntriesOf(job, entry)
       }
   }
 
-  /** Returns false if the job has failed at an entry that is not its own, which does not count. */
+  /** Returns false if the host could not repeat the calls. That counts only at one of the job's own entries. */
   async #tryJob(host: Host, entry: StopCondition, job: Job): Promise<boolean> {
-    const rest = job.entries.filter((one) => !covers(entry, one))
+    const rest = otherEntriesOf(job, entry)
     const isOwn = rest.length < job.entries.length
-    const result = await (job.relation === 'crash'
-      ? this.#checkForCrash(host, entry, job)
-      : this.#firstSearch(host, entry, job, isOwn))
-    const hasFailed = result.kind === 'unknown' && job.searchedAt === undefined
+    const attempt = () =>
+      job.relation === 'crash'
+        ? this.#checkForCrash(host, entry, job)
+        : this.#firstSearch(host, entry, job, isOwn)
+    const fails = ({ kind }: ConflictResult) => kind === 'unknown' && job.searchedAt === undefined
+    let result = await attempt()
+    if (fails(result) && isOwn && entry.occurrence !== undefined) {
+      job.isInOwnTest = true
+      result = await attempt()
+      job.isInOwnTest = !fails(result)
+      if (fails(result)) this.#agenda.noteOwnTestFailure(job, result)
+    }
+    const hasFailed = fails(result)
     const isHopeless = job.example.every((call) => host.isAsRecorded(call))
     job.entries = hasFailed && !isHopeless ? rest : []
+    job.failures += Number(hasFailed)
     // The first reason says more than the failure of a fallback entry.
     if (!hasFailed || (isOwn && job.result === undefined)) job.result = result
-    return isOwn || !hasFailed
+    return !hasFailed
   }
 
   async #firstSearch(host: Host, entry: StopCondition, job: Job, isOwn: boolean): Promise<ConflictResult> {
@@ -210,9 +220,21 @@ export class Confirmation {
     return result
   }
 
-  async #checkForCrash(host: Host, entry: StopCondition, { example: [call] }: Job): Promise<ConflictResult> {
+  async #checkForCrash(
+    host: Host,
+    entry: StopCondition,
+    { example: [call], isInOwnTest }: Job,
+  ): Promise<ConflictResult> {
     const [project, { calls }, known] = [this.#project, this.#recording, this.#races.all]
-    const result = await checkForCrash(call, { ...this.#options, project, calls, known, host, entry })
+    const result = await checkForCrash(call, {
+      ...this.#options,
+      project,
+      calls,
+      known,
+      host,
+      entry,
+      isInOwnTest,
+    })
     this.#races.add(result.findings)
     return result
   }
@@ -220,12 +242,12 @@ export class Confirmation {
   /** @param isOwn false if the host may run other code than the test of this job */
   #search(
     host: Host,
-    { example, relation }: Job,
+    { example, relation, isInOwnTest }: Job,
     isOwn: boolean,
     given: Pick<Search, 'depth' | 'searched'>,
   ): Promise<PairVerdict> {
     const [a, b] = example.map(({ name }) => name) as [string, string]
-    const scenario = scenarioOf(example, this.#recording.calls, this.#names)
+    const scenario = { ...scenarioOf(example, this.#recording.calls, this.#names), isInOwnTest }
     const { schedules = DEEPER.schedules } = this.#options
     return host.search({
       ...given,
@@ -290,17 +312,4 @@ export class Confirmation {
   #secondsLeft(): number {
     return this.#options.signal.aborted ? 0 : this.#options.seconds - this.#seconds()
   }
-}
-
-function canRun({ example, images, entries, searchedAt }: Job, entry: StopCondition): boolean {
-  if (entry.isForked) return images.length > 0 && images.every((key) => entry.operations.includes(key))
-  if (searchedAt !== undefined) return covers(entry, searchedAt)
-  return entries.some((one) => covers(entry, one)) || (images.length === 0 && canRunAt(example, entry))
-}
-
-/** True if trying a job at `entry` uses up one of its own entries. A run of all tests includes a run of some. */
-function covers(entry: StopCondition, own: StopCondition): boolean {
-  return entry.isForked && own.isForked
-    ? entry.tests === undefined || own.tests !== undefined
-    : digest(entry) === digest(own)
 }

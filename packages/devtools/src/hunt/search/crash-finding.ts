@@ -26,13 +26,14 @@ interface Context {
   readonly known: readonly HuntFinding[]
   readonly host: Host
   readonly entry: StopCondition
+  readonly isInOwnTest?: boolean | undefined
   progress(text: string): void
 }
 
 export async function checkForCrash(call: RecordedCall, context: Context): Promise<ConflictResult> {
   const { project, calls, known, host, entry, out, accepted } = context
   const { secrets } = host
-  const scenario = crashScenarioOf(call, calls)
+  const scenario = { ...crashScenarioOf(call, calls), isInOwnTest: context.isInOwnTest }
   const verdict = await host.checkCrash(scenario)
   if (verdict.kind === 'unknown') return { ...withoutSecrets(verdict, secrets), findings: [] }
   const clean = { kind: 'clean', findings: [] } as const

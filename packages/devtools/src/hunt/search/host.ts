@@ -19,6 +19,7 @@ import {
   EARLIEST,
   type HttpRequest,
   type HuntScenario,
+  LANE_HEADER,
   type Lane,
   type PairVerdict,
   type RecordedCall,
@@ -26,6 +27,7 @@ import {
   type StopCondition,
   type UsedDatabase,
 } from '../model.ts'
+import type { PausedCall } from '../plan/own-test.ts'
 import { send } from '../protocols/send.ts'
 import { Clones } from '../proxy/clones.ts'
 import { withClient } from '../proxy/upstream.ts'
@@ -168,9 +170,18 @@ async function joined([a, b]: [RunningCopy, RunningCopy]): Promise<[Server, Serv
   return [a, b]
 }
 
-export function startingText({ script, isForked, tests, operations }: StopCondition): string {
+export function startingText({
+  script,
+  isForked,
+  tests,
+  operations,
+  request,
+  occurrence,
+}: StopCondition): string {
   if (isForked)
     return `running ${tests ? plural(tests.length, 'test') : 'the tests'} again, to fork at ${plural(operations.length, 'call')}`
+  if (occurrence !== undefined)
+    return `starting two copies of the command for ${script}, to repeat ${request} in its test`
   const copied = { '': 'the server', [EARLIEST.script]: 'the command' }[script] ?? `the command for ${script}`
   return `starting two copies of ${copied}; this repeats the start-up, with any calls to other services`
 }
@@ -189,6 +200,7 @@ class RunningCopy implements Server {
     operations: this.operations,
     perform: (action, aheadMs) => this.#perform(action, aheadMs, 'guest'),
   }
+  pausedCall: PausedCall | undefined
   port = 0
   database!: DatabaseAddress
   /** Resolves with a description if the process that serves the requests ends. */
@@ -236,11 +248,9 @@ class RunningCopy implements Server {
             ;[this.port, this.#paused] = [port, channel()]
             arrive()
           }),
-        operation: async (key: string) => {
-          const { target } = await this.#findDatabase(channel())
-          const reader = new RowReader(target)
-          const own = [...launched.proxy.sessions].filter(({ login }) => login.owner === channel())
-          this.operations.set(key, await reader.read(own).finally(() => reader.close()))
+        operation: async (key: string) => void this.operations.set(key, await this.#rowsOf(channel())),
+        request: async (request: HttpRequest) => {
+          this.pausedCall ??= { request, atMs: Date.now(), state: await this.#rowsOf(channel()) }
         },
         silence: () => this.copy.untilSilent(),
         claim: ({ key, cache }: Record<'key' | 'cache', string>) => void this.copy.cacheKeys.set(key, cache),
@@ -321,9 +331,9 @@ class RunningCopy implements Server {
       const all = this.#paused ? [this.#paused] : [...(this.#launched as Launched).channels]
       await Promise.allSettled(all.map((one) => one.isNode && one.call('configure', settings)))
     }
-    if (request !== undefined)
-      return { response: await send(this.port, request, this.#paused && this.#agent) }
-    return { value: await this.#paused?.call('run', { key: operation, lane }) }
+    if (request === undefined) return { value: await this.#paused?.call('run', { key: operation, lane }) }
+    const headers = { ...request.headers, ...(lane === 'guest' && { [LANE_HEADER]: lane }) }
+    return { response: await send(this.port, { ...request, headers }, this.#paused && this.#agent) }
   }
 
   async secrets(): Promise<Secrets> {
@@ -334,6 +344,13 @@ class RunningCopy implements Server {
 
   async stop(): Promise<void> {
     await this.#launched?.stop()
+  }
+
+  /** Reads the rows as this process sees them. */
+  async #rowsOf(owner: AdapterChannel): Promise<DatabaseState> {
+    const reader = new RowReader((await this.#findDatabase(owner)).target)
+    const own = [...(this.#launched as Launched).proxy.sessions].filter(({ login }) => login.owner === owner)
+    return reader.read(own).finally(() => reader.close())
   }
 
   /** Prefers the database of the recording. Tests may create a database with another name in each run. */

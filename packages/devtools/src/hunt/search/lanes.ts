@@ -3,11 +3,11 @@ import type { ProxyHandler } from '../proxy/proxy.ts'
 import type { Group, Session } from '../proxy/session.ts'
 import { Copy } from './copy.ts'
 
-/** Lets two operations run in one process. The adapter says which of them has sent a statement. */
+/** Lets two calls run in one process. The adapter says which of them has sent a statement. */
 export class Lanes implements ProxyHandler {
   readonly own = new Copy()
   readonly guest = new Copy()
-  /** How often one operation has sent a message while the other was waiting for a reply. */
+  /** How often one call has sent a message while the other was waiting for a reply. */
   overlaps = 0
   readonly #waiting = new Map<Session, Copy>()
   readonly #lanes = new WeakMap<Session, Lane>()

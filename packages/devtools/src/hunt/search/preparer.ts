@@ -6,6 +6,7 @@ import { CACHE_MS } from '../../race/search/schedule-runner.ts'
 import { type DatabaseState, type TableCache, writeDatabaseState } from '../database-state.ts'
 import { type Action, type CrashScenario, digest, type HuntScenario } from '../model.ts'
 import { imageAfter } from '../plan/images.ts'
+import { inOwnTest } from '../plan/own-test.ts'
 import type { Response } from '../protocols/send.ts'
 import { connectTo, storeOf } from '../proxy/upstream.ts'
 import { issuedBy, withRenewedCredentials } from '../record/credentials.ts'
@@ -55,7 +56,7 @@ export class Preparer {
   #client: ReturnType<typeof connectTo> | undefined
   /** The places that vary by chance, for each pair of actions. */
   readonly #unstable = new Map<string, Set<string>>()
-  /** For each pair of operations, the server that runs B. */
+  /** For each pair of actions that may need one process, the server that runs B. */
   readonly #seconds = new Map<string, Server>()
   /**
    * How far the application's clock is moved forward. The value never decreases, because cache entries from
@@ -68,6 +69,15 @@ export class Preparer {
     this.#store = storeOf(application.database)
     const [{ copy: a }, { copy: b }] = application.servers
     b.lingers = a.lingers
+  }
+
+  /** Returns the scenario with the request and the rows of the paused test, if it needs them. */
+  resolved<S extends HuntScenario | CrashScenario>(scenario: S): S {
+    if (!scenario.isInOwnTest) return scenario
+    const [{ pausedCall }] = this.#application.servers
+    if (pausedCall === undefined)
+      throw new Error(`the second run of your command did not reach ${scenario.actions[0].name}`)
+    return inOwnTest(scenario, pausedCall)
   }
 
   /** Returns the places that the runs of these actions do not compare. The caller may add some. */
@@ -150,19 +160,21 @@ export class Preparer {
   }
 
   /**
-   * An operation is a closure over the ids and secrets that its own process has generated. If B behaves differently
-   * in the second copy, it runs beside A in the first. Two processes are better, because they share no mutex.
+   * An operation is a closure over the ids and secrets that its own process has generated, and so is the stub of a test.
+   * If B behaves differently in the second copy, it runs beside A in the first. Two processes are better, because they
+   * share no mutex.
    */
   async secondServer(scenario: HuntScenario): Promise<Server> {
     const [{ guest }, second] = this.#application.servers
-    const operations = scenario.actions.map(({ operation }) => operation)
-    if (guest === undefined || operations.includes(undefined)) return second
+    const isBound = scenario.isInOwnTest || scenario.actions.every(({ operation }) => operation !== undefined)
+    if (guest === undefined || !isBound) return second
+    const key = digest(scenario.actions)
     const behavior = async (server: Server) =>
       observe(await this.prepare(scenario, 'warm cache', server), scenario)
     const chosen =
-      this.#seconds.get(digest(operations)) ??
+      this.#seconds.get(key) ??
       (isDeepStrictEqual(await behavior(second), await behavior(guest)) ? second : guest)
-    this.#seconds.set(digest(operations), chosen)
+    this.#seconds.set(key, chosen)
     return chosen
   }
 

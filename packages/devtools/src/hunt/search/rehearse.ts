@@ -13,12 +13,15 @@ import { type PairRun, type RunPair, withRuns } from './runs.ts'
 import type { Search } from './search.ts'
 
 const UNAUTHORIZED = 401
+const NOT_FOUND = 404
 
 export type Declined = Exclude<PairVerdict, { kind: 'searched' }> & {
   readonly isUnauthorized?: boolean
   readonly isUnstable?: boolean
   /** True if the first action has failed on its own rows, before the second has run. */
   readonly failsAlone?: boolean
+  /** True if the copy runs another application, so that no other setting would help. */
+  readonly lacksRoute?: boolean
 }
 
 export function unknown(reason: string): Declined {
@@ -65,7 +68,10 @@ export async function rehearse(
   }
   const run = await runOrder([0, 1])
   const reason = deviationOf(first, run, 0)
-  if (reason !== undefined) return { ...unknown(reason), failsAlone: true }
+  if (reason !== undefined) {
+    const isUnknownPath = statusOf(first, run.results[0]) === NOT_FOUND && run.sent[0].length === 0
+    return { ...unknown(reason), failsAlone: true, lacksRoute: isUnknownPath && first.login === undefined }
+  }
   const sent = new Set(run.sent[0].map(({ text }) => shapeOf(text)))
   if (!expected.every((shape) => sent.has(shape)))
     return unknown('this copy did not send the recorded statements')

@@ -63,11 +63,12 @@ export class Searcher {
     return this.#preparer.runs
   }
 
-  async search(search: Search): Promise<PairVerdict> {
+  async search(given: Search): Promise<PairVerdict> {
+    const search = { ...given, scenario: this.#preparer.resolved(given.scenario) }
     const key = digest([search.scenario.actions[0], search.scenario.atMs])
     const verdict: SearchAttempt = this.#failing.get(key) ?? (await this.#searchWithEachSetting(search))
     if (verdict.kind === 'unknown' && verdict.failsAlone) this.#failing.set(key, verdict)
-    return verdict
+    return verdict.kind === 'searched' ? { ...verdict, scenario: given.scenario } : verdict
   }
 
   async #searchWithEachSetting(search: Search): Promise<SearchAttempt> {
@@ -93,14 +94,15 @@ export class Searcher {
       // A fork has the clock of its test already, and cannot log in again.
       const mayLogIn = search.scenario.actions[0].image === undefined
       if (verdict.kind === 'apart' && verdict.isUnauthorized && mayLogIn) apart = verdict
-      else if (verdict.kind !== 'unknown' || isFinal) return verdict
+      else if (verdict.kind !== 'unknown' || isFinal || verdict.lacksRoute) return verdict
       else if (realNow() > endMs) return Object.values(verdicts)[0] ?? verdict
       verdicts[setting] = verdict
     }
     return apart ?? (verdicts['warm cache'] as SearchAttempt)
   }
 
-  async checkCrash(scenario: CrashScenario, isThorough: boolean): Promise<CrashVerdict> {
+  async checkCrash(given: CrashScenario, isThorough: boolean): Promise<CrashVerdict> {
+    const scenario = this.#preparer.resolved(given)
     const { database, blocked } = this.#application
     const reader = new RowReader(database)
     let verdict: CrashVerdict | undefined
@@ -124,8 +126,9 @@ export class Searcher {
     return firstRemedy(await this.#preparer.prepare(scenario, setting), scenario, found, { finding, seconds })
   }
 
-  async observe(scenario: HuntScenario): Promise<string[] | undefined> {
+  async observe(given: HuntScenario): Promise<string[] | undefined> {
     try {
+      const scenario = this.#preparer.resolved(given)
       return await observe(await this.#preparer.prepare(scenario, this.#setting), scenario)
     } catch {
       return undefined // The scenario lacks something that the actions need.

@@ -1,5 +1,6 @@
 import type { DatabaseState } from '../database-state.ts'
 import type { Action, DatabaseAddress } from '../model.ts'
+import type { PausedCall } from '../plan/own-test.ts'
 import type { Response } from '../protocols/send.ts'
 import type { Copy } from './copy.ts'
 
@@ -8,7 +9,9 @@ export interface Server {
   readonly copy: Copy
   /** The rows before each operation or image that the copy has reached. */
   readonly operations: ReadonlyMap<string, DatabaseState>
-  /** Runs a second operation in the process of this copy. */
+  /** The request at which the copy is paused, if its entry has named one. */
+  readonly pausedCall?: PausedCall | undefined
+  /** Runs a second call in the process of this copy. */
   readonly guest?: Server
   readonly lanes?: { readonly overlaps: number }
   /** Returns the time at which a test has left this image. */

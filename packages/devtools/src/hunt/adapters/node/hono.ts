@@ -85,6 +85,7 @@ async function inject(given: Request, fetch: Fetch, arrives: (arrival: Arrival) 
       request,
       response,
       isInjected: true,
+      body,
       handle: () => resolve(respond()),
     }),
   )

@@ -1,5 +1,5 @@
 /**
- * Tells which of two operations in this process has sent a statement. The asynchronous context knows, except where a
+ * Tells which of two calls in this process has sent a statement. The asynchronous context knows, except where a
  * driver sends from a callback of its socket or its pool. Those callbacks get the right context here.
  */
 import { AsyncLocalStorage, AsyncResource } from 'node:async_hooks'

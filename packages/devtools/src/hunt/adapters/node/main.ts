@@ -4,12 +4,12 @@
  */
 import { ChildProcess } from 'node:child_process'
 import { connect } from 'node:net'
-import { relative } from 'node:path'
+import { relative, resolve } from 'node:path'
 import { isMainThread } from 'node:worker_threads'
 import { type AdapterSettings, SETTINGS_VARIABLE, type StopCondition } from '../../model.ts'
 import { AdapterChannel } from '../../record/channel.ts'
-import { type Adapter, type Any, wrap } from './adapter.ts'
-import { lengthenTestTimeouts } from './test-timeouts.ts'
+import { type Adapter, wrap } from './adapter.ts'
+import { adjustRunner, watchTestFile } from './test-runners.ts'
 
 const settingsJson = process.env[SETTINGS_VARIABLE]
 /** Vitest can run test files in threads. Other threads, such as module loaders, must not be paused. */
@@ -23,19 +23,19 @@ if (settingsJson !== undefined && mayRunTests) {
     secrets: async () => (await import('../../record/secrets.ts')).secretsIn(process.env),
   }
   const [, main = ''] = process.argv
-  const testFile = (): string | undefined => (globalThis as Any).__vitest_worker__?.filepath
+  const testFile = watchTestFile()
   const adapter: Adapter = {
     settings,
     handlers,
     channel: new AdapterChannel(socket, handlers),
     note: () => undefined,
-    // All Jest processes share one name, because Jest does not use worker processes in every run.
-    script: () => (process.env.JEST_WORKER_ID ? 'jest' : relative(settings.root, testFile() ?? main)),
-    isTest: () => (testFile() ?? process.env.NODE_TEST_CONTEXT ?? process.env.JEST_WORKER_ID) !== undefined,
+    script: () => relative(settings.root, testFile() ?? main),
+    isTest: () => (testFile() ?? process.env.NODE_TEST_CONTEXT) !== undefined,
   }
   adapter.channel.notify('hello', { pid: process.pid, isNode: true })
   injectIntoChildren(settingsJson)
-  lengthenTestTimeouts(process.argv)
+  const [onlyFile] = (settings.role === 'paused' && settings.entry?.tests) || []
+  adjustRunner(process.argv, onlyFile && resolve(settings.root, onlyFile))
   if (settings.role === 'tests') (await import('./recorder.ts')).startRecorder(adapter)
   else if (settings.role !== 'paused') (await import('./served.ts')).watchServer(adapter)
   else (await import('./second-run.ts')).awaitEntry(adapter, settings.entry as StopCondition)

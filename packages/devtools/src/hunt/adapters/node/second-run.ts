@@ -17,12 +17,13 @@ import { once } from 'node:events'
 import http from 'node:http'
 import { syncBuiltinESMExports } from 'node:module'
 import type { AddressInfo, Server } from 'node:net'
+import { buffer } from 'node:stream/consumers'
 import timers from 'node:timers'
 import promises from 'node:timers/promises'
 import { toPlainValue, withBody } from '../../../race/oracle/plain-value.ts'
-import { EARLIEST, type Lane, type StopCondition } from '../../model.ts'
+import { EARLIEST, LANE_HEADER, type Lane, type StopCondition } from '../../model.ts'
 import { hooks, OPERATION } from '../../operation.ts'
-import { fits } from '../../protocols/requests.ts'
+import { fits, isAsset, requestOf } from '../../protocols/requests.ts'
 import { type Adapter, forever, wrap } from './adapter.ts'
 import { acceptControls } from './controls.ts'
 import { watchHono } from './hono.ts'
@@ -44,6 +45,8 @@ export function awaitEntry(adapter: Adapter, entry: StopCondition): void {
   const isEarliest = entry.script === EARLIEST.script
   /** The number of requests and operations of the search that are in flight. */
   let searching = 0
+  /** The number of requests that have fit the entry. */
+  let occurrences = 0
 
   /** Express 4 never answers if an async handler throws. Outside the search, that error would end the process. */
   const failRequest = async (): Promise<void> => {
@@ -71,7 +74,11 @@ export function awaitEntry(adapter: Adapter, entry: StopCondition): void {
   const door = http.createServer({ keepAliveTimeout: 0 }, (request, response) => {
     searching += 1
     response.once('close', () => (searching -= 1))
-    responses.run(response, () => context.run('search', () => server?.emit('request', request, response)))
+    const lane = (request.headers[LANE_HEADER] ?? 'own') as Lane
+    delete request.headers[LANE_HEADER]
+    const handle = () =>
+      responses.run(response, () => context.run('search', () => server?.emit('request', request, response)))
+    handleWith(currentLane, lane, { request, response, handle })
   })
   handlers.run = async ({ key, lane }: { key: string; lane: Lane }) => {
     const run = () => context.run('search', withBody, operations.get(key) as () => unknown)
@@ -94,7 +101,7 @@ export function awaitEntry(adapter: Adapter, entry: StopCondition): void {
     const hasScript = isEarliest || adapter.script() === entry.script
     if (phase === 'running' && hasScript && hasServer && hasOperations) {
       stop('serving')
-      if (operations.size > 0) noteLanes(adapter)
+      if (operations.size > 0 || entry.occurrence !== undefined) noteLanes(adapter)
       void once(door.listen(0, '127.0.0.1'), 'listening').then(() =>
         channel.call('arrive', (door.address() as AddressInfo).port),
       )
@@ -107,11 +114,23 @@ export function awaitEntry(adapter: Adapter, entry: StopCondition): void {
     channel.notify('outside', target)
     return true
   })
+  /** Reports the request, which the application never gets. The `holdfast` process saves the rows meanwhile. */
+  const pauseAt = async (arrival: Arrival): Promise<void> => {
+    const body = arrival.body ?? (await buffer(arrival.request))
+    await channel.call('request', requestOf(arrival.request, body))
+    server = arrival.server
+    continues()
+  }
   const arrives = (arrival: Arrival) => {
     // During a search, a handler may call a test's stub server in this process. Allow that request.
     if (arrival.server === door || searching > 0) return arrival.handle()
     if (arrival.isInjected && context.getStore() !== undefined) return arrival.handle()
-    if (phase === 'running' && (isEarliest || fits(arrival.request, entry.request))) server = arrival.server
+    const isWanted =
+      phase === 'running' &&
+      (isEarliest || (adapter.script() === entry.script && fits(arrival.request, entry.request)))
+    if (isWanted && entry.occurrence === undefined) server = arrival.server
+    else if (isWanted && !isAsset(arrival.request) && ++occurrences === entry.occurrence)
+      return void pauseAt(arrival)
     if (continues()) handleWith(context, 'call', arrival)
   }
   watchHono(arrives, () => context.getStore() !== undefined)

@@ -13,6 +13,8 @@ export interface Arrival {
   readonly response: ServerResponse
   /** True for Fastify's `inject` and Hono's `app.request`, which run in the context of their caller. */
   readonly isInjected?: boolean
+  /** Set if `request` does not stream the body until it is handled. */
+  readonly body?: Buffer
   /** Passes the request to the application. */
   handle(): void
 }
@@ -46,7 +48,7 @@ export function watchServers(arrives: (arrival: Arrival) => void, listens?: () =
 export function handleWith<T>(
   storage: AsyncLocalStorage<T>,
   value: T,
-  { request, response, handle }: Arrival,
+  { request, response, handle }: Pick<Arrival, 'request' | 'response' | 'handle'>,
 ): void {
   for (const stream of [request, response])
     wrap(stream, 'emit', (emit, _, args) => storage.run(value, emit, ...args))

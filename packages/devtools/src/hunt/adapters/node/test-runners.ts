@@ -1,0 +1,64 @@
+/** What the adapter knows about Jest, Vitest and Mocha. */
+import { readFileSync, realpathSync } from 'node:fs'
+import { basename, dirname, join } from 'node:path'
+import vm from 'node:vm'
+import { type Any, wrap } from './adapter.ts'
+
+/**
+ * A recorded request waits for those of other processes, and for a copy of the rows, and a search starts the tests
+ * twice at once. A suite that passes by itself could time out.
+ */
+const TIMEOUT_MS = 300_000
+/** Jest keeps the state of `expect` under this key, in the sandbox of each test file. */
+const JEST_STATE = Symbol.for('$$jest-matchers-object')
+
+/** Returns a function that names the file which Vitest or Jest is running in this process. */
+export function watchTestFile(): () => string | undefined {
+  let sandboxes: WeakRef<Any>[] = []
+  wrap(vm, 'createContext', (create, _, args) => {
+    const context = create(...args)
+    if (process.env.JEST_WORKER_ID)
+      sandboxes = [...sandboxes.filter((one) => one.deref()), new WeakRef(context)]
+    return context
+  })
+  const jestFile = () => sandboxes.map((one) => one.deref()?.[JEST_STATE]?.state?.testPath).findLast(Boolean)
+  return () => (globalThis as Any).__vitest_worker__?.filepath ?? jestFile()
+}
+
+/**
+ * Lengthens the default timeouts, if `argv` starts a test runner.
+ * @param onlyFile makes Jest and Vitest run this file, and not all that come before it
+ */
+export function adjustRunner(argv: string[], onlyFile: string | undefined): void {
+  const [, main = '', ...args] = argv
+  if (!main.includes('node_modules')) return
+  const runner = basename(main).replace(/\.[cm]?js$/, '')
+  const plain = (text: string): string => text.toLowerCase().replaceAll('-', '')
+  // Jest and Vitest reject an option that is given twice. Mocha takes the last.
+  const isMissing = (name: string): boolean => !args.some((arg) => plain(arg).startsWith(plain(name)))
+  const timeouts = (...names: string[]): string[] => names.map((name) => `--${name}=${TIMEOUT_MS}`)
+  const append = (...added: string[]) =>
+    argv.splice(argv.includes('--') ? argv.indexOf('--') : argv.length, 0, ...added)
+  // In a workspace, the command may also start the runner for packages without this file.
+  const passes = isMissing('passWithNoTests') ? ['--passWithNoTests=true'] : []
+  if (runner === 'mocha' || runner === '_mocha') append(...timeouts('timeout'))
+  if (runner === 'jest') {
+    append(...timeouts(...['testTimeout'].filter(isMissing)))
+    if (onlyFile && isMissing('runTestsByPath'))
+      argv.splice(2, 0, onlyFile.replace(/[^\w/-]/g, '\\$&'), ...passes)
+  }
+  if (runner === 'vitest' && majorVersionOf(main) >= 2) {
+    append(...timeouts(...['testTimeout', 'hookTimeout'].filter(isMissing)))
+    if (onlyFile) append(...passes, onlyFile)
+  }
+}
+
+/** Older versions of Vitest lack some options, and reject them. */
+function majorVersionOf(main: string): number {
+  try {
+    const { version } = JSON.parse(readFileSync(join(dirname(realpathSync(main)), 'package.json'), 'utf8'))
+    return Number.parseInt(version, 10)
+  } catch {
+    return 0
+  }
+}

@@ -1,0 +1,98 @@
+/**
+ * Repeats a request within its own test. Pure.
+ *
+ * A stub, a signing key or a cache of a paused test holds the ids of the second run, so the recording's request and
+ * rows do not fit it. The copy is then paused at that very request, and the search uses the request and the rows of
+ * that run. The scenario's other requests get the new ids: both runs have made their rows in the same order.
+ */
+import type { DatabaseState } from '../database-state.ts'
+import { type Action, type CrashScenario, digest, type HttpRequest, type HuntScenario } from '../model.ts'
+import { segmentsOf } from '../protocols/requests.ts'
+import { credentialHeaders } from '../record/credentials.ts'
+
+/** The request at which a copy is paused. */
+export interface PausedCall {
+  readonly request: HttpRequest
+  /** The rows before the request. */
+  readonly state: DatabaseState
+  readonly atMs: number
+}
+
+/** A shorter value, such as a quantity of 1, can equal an id by accident. It is replaced only in a path. */
+const DISTINCTIVE_LENGTH = 6
+
+export function inOwnTest<S extends HuntScenario | CrashScenario>(scenario: S, paused: PausedCall): S {
+  const recorded = scenario.actions[0].request as HttpRequest
+  const names = new Map([
+    ...renamedCells(scenario.state, paused.state),
+    ...renamedParts(recorded, paused.request),
+  ])
+  const actionOf = ({ login: _, request, ...action }: Action): Action => ({
+    ...action,
+    request:
+      digest(request ?? '') === digest(recorded) ? paused.request : request && renamedRequest(request, names),
+  })
+  const after = 'after' in scenario &&
+    scenario.after !== undefined && { after: renamedState(scenario.after, names) }
+  return {
+    ...scenario,
+    ...after,
+    actions: scenario.actions.map(actionOf),
+    state: paused.state,
+    atMs: paused.atMs,
+  }
+}
+
+type Renaming = readonly [recorded: string, now: string]
+
+/** Compares from the last row, because the second run may also have the rows that the recording has left. */
+function renamedCells(recorded: DatabaseState, now: DatabaseState): Renaming[] {
+  return Object.entries(recorded.tables).flatMap(([name, { rows }]) => {
+    const present = now.tables[name]?.rows ?? []
+    return rows.flatMap((row, at) => {
+      const other = present[present.length - rows.length + at] ?? []
+      return row.flatMap((value, column) => pairOf(value, other[column]))
+    })
+  })
+}
+
+function renamedParts(recorded: HttpRequest, now: HttpRequest): Renaming[] {
+  const segments = segmentsOf(now.url)
+  return [
+    ...segmentsOf(recorded.url).flatMap((segment, at) => pairOf(segment, segments[at])),
+    ...Object.entries(credentialHeaders(recorded)).flatMap(([name, value]) =>
+      pairOf(value, now.headers[name]),
+    ),
+  ]
+}
+
+function pairOf(recorded: string | null, now: string | null | undefined): Renaming[] {
+  return recorded && now && recorded !== now ? [[recorded, now]] : []
+}
+
+function renamedRequest(
+  { url, headers, body, ...rest }: HttpRequest,
+  names: ReadonlyMap<string, string>,
+): HttpRequest {
+  const distinctive = [...names]
+    .filter(([old]) => old.length >= DISTINCTIVE_LENGTH)
+    .sort(([a], [b]) => b.length - a.length)
+  const renamed = (text: string): string =>
+    distinctive.reduce((result, [old, now]) => result.replaceAll(old, () => now), text)
+  return {
+    ...rest,
+    url: renamed(url).replace(/(?<=\/)\d+(?=$|[/?])/g, (id) => names.get(id) ?? id),
+    headers: Object.fromEntries(Object.entries(headers).map(([name, value]) => [name, renamed(value)])),
+    body: renamed(body),
+  }
+}
+
+function renamedState(state: DatabaseState, names: ReadonlyMap<string, string>): DatabaseState {
+  const renamed = (value: string | null) =>
+    value !== null && value.length >= DISTINCTIVE_LENGTH ? (names.get(value) ?? value) : value
+  const tables = Object.entries(state.tables).map(([name, table]) => [
+    name,
+    { ...table, rows: table.rows.map((row) => row.map(renamed)) },
+  ])
+  return { ...state, tables: Object.fromEntries(tables) }
+}
