@@ -1,3 +1,4 @@
+import { relative } from 'node:path'
 import { isWrite } from '../../sql/accesses.ts'
 import type { SqlCatalog } from '../../sql/catalog.ts'
 import { checkedKey, quotedName } from '../../sql/conditions.ts'
@@ -5,7 +6,7 @@ import { isPlainSelect, outerJoinedTables, whyNotLockable } from '../../sql/rewr
 import type { StatementRewriter } from '../postgres/statement-rewriter.ts'
 import { keyText, type UniqueKey } from '../postgres/unique-index.ts'
 import type { RemedyName } from '../report/remedy-result.ts'
-import type { RaceFinding } from '../report/report.ts'
+import type { RaceFinding, ReportedStep } from '../report/report.ts'
 import {
   isIdentifiedBy,
   numberedColumn,
@@ -20,6 +21,8 @@ import { type TransactionUsage, transactionUsageOf } from './transaction-usage.t
 /** One way to apply a remedy to the tasks. */
 export interface Trial {
   readonly how: string
+  /** Tells the user how to change the code, so that it behaves as in this trial. */
+  readonly change: string
   readonly rewriter?: StatementRewriter
   /** The tasks to wrap in one transaction each. `begin` is the statement that starts the transaction. */
   readonly wrapped: readonly string[]
@@ -40,7 +43,7 @@ export type Proposal = { readonly remedy: RemedyName } & (
 
 export type FindingToRemedy = Pick<RaceFinding, 'anomaly' | 'steps' | 'responsible' | 'deadlock'>
 
-const EMPTY_TRIAL: Trial = { how: '', wrapped: [], begin: 'begin', again: [], againOn: [] }
+const EMPTY_TRIAL: Trial = { how: '', change: '', wrapped: [], begin: 'begin', again: [], againOn: [] }
 const NO_DEADLOCK = 'the finding is not a deadlock'
 
 /** The accesses of a finding's steps, and those of them that cause the race. */
@@ -93,8 +96,8 @@ function rowLock({ all, responsible }: Accesses, facts: readonly TransactionUsag
   // First try to lock only the reads involved in the race. Then try to lock every read before a write,
   // because the fix may be a lock on a parent row.
   const trials = [near, writing].flatMap((some) => {
-    const steps = stepsOf(some.filter(isLockable))
-    return steps.length === 0 ? [] : [{ ...lockTrial(steps, facts), ...partly }]
+    const locked = some.filter(isLockable)
+    return locked.length === 0 ? [] : [{ ...lockTrial(locked, facts), ...partly }]
   })
   if (trials.length > 0)
     return { remedy, trials: trials.filter(({ how }, at) => at === 0 || how !== trials[0]?.how) }
@@ -112,11 +115,29 @@ function stepsOf(accesses: readonly RowAccess[]): Step[] {
   return [...new Set(accesses.map(({ step }) => step))]
 }
 
-function lockTrial(steps: readonly Step[], facts: readonly TransactionUsage[]): Trial {
+/** Names the table and the line of each read to lock. A read that has found no row locks nothing, and is omitted. */
+export function rowLockText(reads: readonly RowAccess[]): string {
+  const locking = reads.filter(
+    ({ step, table }) => step.result?.rowCount !== 0 && !outerJoinedTables(step.text).includes(table),
+  )
+  const named = locking.length > 0 ? locking : reads
+  const places = stepsOf(named).map((step) => {
+    const tables = [...new Set(named.flatMap((read) => (read.step === step ? read.table : [])))].join(', ')
+    const { location } = step as Partial<ReportedStep>
+    return location === undefined
+      ? `on ${tables}`
+      : `on ${tables} at ${relative(process.cwd(), location.file)}:${location.line}`
+  })
+  return `a row lock ${[...new Set(places)].join(' and ')} (SELECT … FOR UPDATE, in one transaction with the writes that follow)`
+}
+
+function lockTrial(reads: readonly RowAccess[], facts: readonly TransactionUsage[]): Trial {
+  const steps = stepsOf(reads)
   const wrapped = inSeveralTransactions(facts)
   return {
     ...EMPTY_TRIAL,
     how: `FOR UPDATE at ${stepsText(steps)}${wrappedText(wrapped)}`,
+    change: rowLockText(reads),
     rewriter: new LockedReads(steps.map((step) => step.text)),
     wrapped,
   }
@@ -145,6 +166,7 @@ function versionCheck(all: readonly RowAccess[], facts: readonly TransactionUsag
       {
         ...EMPTY_TRIAL,
         how: `the update after ${stepsText(reads)} checks the row version${againText(again)}`,
+        change: 'a version check',
         rewriter: new CheckedVersions(reads.map((step) => step.text)),
         again,
         againOn: ['40001'],
@@ -173,6 +195,10 @@ function serializableTasks(facts: readonly TransactionUsage[]): Proposal {
     trials: [
       {
         how: `every transaction SERIALIZABLE${wrappedText(wrapped)}${againText(again)}`,
+        change:
+          wrapped.length > 0
+            ? 'SERIALIZABLE with retry, in one transaction around all statements'
+            : 'SERIALIZABLE with retry',
         rewriter: new SerializableTransactions(),
         wrapped,
         begin: 'begin isolation level serializable',
@@ -195,7 +221,12 @@ function uniqueConstraint({ responsible }: Accesses): Proposal {
   if (numbered !== undefined)
     return {
       remedy,
-      trials: [uniqueTrial({ ...key, table, columns: [...(key?.columns ?? []), quotedName(numbered)] })],
+      trials: [
+        uniqueTrial(
+          { ...key, table, columns: [...(key?.columns ?? []), quotedName(numbered)] },
+          'retry with the next number',
+        ),
+      ],
     }
   if (read.counts) return { remedy, reason: 'a unique key cannot limit the number of rows' }
   if (key === undefined)
@@ -203,11 +234,18 @@ function uniqueConstraint({ responsible }: Accesses): Proposal {
       remedy,
       reason: `"${whereOf(read)}" at step ${read.step.number} does not compare columns with values`,
     }
-  return { remedy, trials: [uniqueTrial({ ...key, table })] }
+  return { remedy, trials: [uniqueTrial({ ...key, table }, 'answer as if the check had found the row')] }
 }
 
-function uniqueTrial(index: UniqueKey): Trial {
-  return { ...EMPTY_TRIAL, how: `UNIQUE ${keyText(index)} on ${index.table}`, index }
+/** @param handling what to do after a violation, which would otherwise be a server error */
+function uniqueTrial(index: UniqueKey, handling: string): Trial {
+  const how = `UNIQUE ${keyText(index)} on ${index.table}`
+  return {
+    ...EMPTY_TRIAL,
+    how,
+    change: `a unique constraint: ${how} (catch its violation, 23505, and ${handling})`,
+    index,
+  }
 }
 
 /** Suggests a lock order. This remedy cannot be tested, because we cannot reorder a task's statements. */
@@ -241,7 +279,15 @@ function retryRemedy(facts: readonly TransactionUsage[], on: string): Proposal {
     }
   return {
     remedy: 'retry',
-    trials: [{ ...EMPTY_TRIAL, how: `${again.join(', ')} run again on ${on}`, again, againOn: [on] }],
+    trials: [
+      {
+        ...EMPTY_TRIAL,
+        how: `${again.join(', ')} run again on ${on}`,
+        change: 'a retry of the refused task',
+        again,
+        againOn: [on],
+      },
+    ],
   }
 }
 

@@ -133,7 +133,7 @@ async function tryOne(
     // A short trial may have missed the race. Require as many runs as it took to find the race originally.
     if (!exhaustive && schedules < before.finding.run)
       return [{ result: 'not tried', reason: `the search reached its limit after ${schedules} runs` }, used]
-    return [{ result: 'removes', how: description, schedules, exhaustive }, used]
+    return [{ result: 'removes', how: description, change: trial.change, schedules, exhaustive }, used]
   } catch (error) {
     const reason = `with ${how}: ${messageOf(error)}`
     return [

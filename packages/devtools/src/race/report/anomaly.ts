@@ -239,7 +239,10 @@ function fromStaleReads(stale: readonly StaleRead[], accesses: readonly RowAcces
     return named(
       'check-then-insert',
       inserted,
-      { remedy: 'unique constraint', text: 'a unique constraint with INSERT … ON CONFLICT' },
+      {
+        remedy: 'unique constraint',
+        text: 'a unique constraint (catch its violation, or use INSERT … ON CONFLICT)',
+      },
       { remedy: 'row lock', text: 'a lock on the parent row' },
       SERIALIZABLE,
     )

@@ -38,6 +38,8 @@ export type RemedyResult =
       readonly result: 'removes'
       /** Describes how the remedy was applied. */
       readonly how: string
+      /** The change to the code that has this effect. */
+      readonly change: string
       /** The number of runs, including two for each serial order. */
       readonly schedules: number
       /** True if every possible schedule was run. */
@@ -72,24 +74,12 @@ export function remedyText(tried: RemedyResult): string {
   }
 }
 
-const PHRASES: Readonly<Record<RemedyName, string>> = {
-  'row lock': 'a row lock (SELECT … FOR UPDATE in the transaction that writes)',
-  'version check': 'a version check',
-  serializable: 'SERIALIZABLE with retry',
-  'unique constraint': 'a unique constraint',
-  'ordered locking': 'ordered locking',
-  retry: 'a retry of the refused task',
-}
-
 /**
  * Returns the advice for the report, which lists the successful remedies. If no remedy removed the race,
  * returns the standard advice without the parts that a trial has refuted, and names the failed remedies.
  */
 export function recommended(advice: readonly Advice[], remedies: readonly RemedyResult[] = []): string {
-  const removing = remedies.flatMap((tried) => {
-    if (tried.result !== 'removes') return []
-    return tried.remedy === 'unique constraint' ? `a unique constraint: ${tried.how}` : PHRASES[tried.remedy]
-  })
+  const removing = remedies.flatMap((tried) => (tried.result === 'removes' ? tried.change : []))
   if (removing.length > 0)
     return alternatives([
       ...removing,
