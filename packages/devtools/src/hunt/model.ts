@@ -181,6 +181,8 @@ export type PairVerdict =
   | {
       readonly kind: 'searched'
       readonly scenario: HuntScenario
+      /** The actions, with the requests that were really sent. */
+      readonly calls: readonly Pick<Action, 'name' | 'request'>[]
       /** Undefined if each split has ended like a serial order. */
       readonly report: RaceReport | undefined
       /** The suspected writes that did not happen or were not committed. With these, the search cannot pass. */

@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { plural } from 'holdfast/internal'
 import { type Command, EXIT, hasFlag, textValue, usageError, wholeNumber } from 'holdfast/internal/cli'
-import { conflictsOf, pairsLeftOut } from '../../hunt/plan/conflicts.ts'
+import { type Conflict, conflictsOf, pairsLeftOut } from '../../hunt/plan/conflicts.ts'
 import { crashSuspects } from '../../hunt/plan/crash-suspects.ts'
 import { ConflictNames } from '../../hunt/plan/names.ts'
 import { type Suspect, suspectsOf } from '../../hunt/plan/suspects.ts'
@@ -22,13 +22,8 @@ import {
 import { findingLines, summaryLines } from '../../hunt/report/terminal.ts'
 import { type ConflictResult, HuntCache } from '../../hunt/search/cache.ts'
 import { Confirmation, type ConfirmOptions, type RunCounts } from '../../hunt/search/confirm.ts'
-import {
-  ACCEPTED_FILE,
-  addAccepted,
-  fails,
-  readAccepted,
-  standingOf,
-} from '../../hunt/search/findings/accepted.ts'
+import { ACCEPTED_FILE, addAccepted, readAccepted } from '../../hunt/search/findings/accepted.ts'
+import type { HuntFinding } from '../../hunt/search/findings/finding.ts'
 import { Progress, secondsNeeded } from './progress.ts'
 import { type HuntSession, withProject } from './with-project.ts'
 import { writeReports } from './write-reports.ts'
@@ -44,7 +39,7 @@ export const huntCommand: Command = {
     'Runs COMMAND and records its requests with their PostgreSQL statements. Stop a server with Ctrl-C.',
     'With --serve, the server can be in any language. COMMAND then is its client, which calls $APP_URL (Thrift: $APP_PORT), or its tests.',
     'It then starts two copies of the application, interleaves the requests whose statements conflict, and writes a race file for each confirmed race.',
-    'A race changes rows or the class of a status. If only a body differs, that is a note. FOLDER/accepted.json accepts a race.',
+    'The report has one entry for each route and fix, the most harmful first. Harmless differences are notes. FOLDER/accepted.json accepts an entry.',
     'It also retries each request from each of its commits, and reports those that a crash leaves half done.',
     'The search runs on a clone of the database. That needs the right CREATEDB, and no other session on the database.',
   ].join('\n'),
@@ -162,17 +157,22 @@ export const huntCommand: Command = {
         runs: hunted.runs,
         secondsNeeded: report.secondsNeeded,
         suspects: hunted.suspects,
-        races: findingsOf(report, 'race'),
-        halfDone: findingsOf(report, 'half done').map((one) => ({ request: one.pair[0], ...one })),
-        notes: findingsOf(report, 'note'),
+        races: findingsOf(report, 'race').map(dataOf),
+        halfDone: findingsOf(report, 'half done').map((one) => ({ request: one.pair[0], ...dataOf(one) })),
+        notes: findingsOf(report, 'note').map(dataOf),
         remarks: remarksOf(report),
         accepted: findingsOf(report, 'accepted').map((one) => ({
-          ...one,
+          ...dataOf(one),
           reason: report.accepted.get(one.id),
         })),
       },
     }
   },
+}
+
+/** The cause only serves to group findings. */
+function dataOf({ cause: _, ...finding }: HuntFinding): object {
+  return finding
 }
 
 async function acceptLastGaps(out: string, reason: string): ReturnType<Command['run']> {
@@ -220,12 +220,7 @@ async function runHunt(
   const leftOut = isAllPairs ? 0 : pairsLeftOut(calls, predicted)
   const all = [...predicted, ...crashSuspects(calls)]
   const settings = [project.command, project.serve, project.allow, schedules, remedies, out, isAllPairs]
-  // A race that is no longer accepted has no file yet.
-  const isUsable = (result: ConflictResult | undefined) =>
-    !fresh && result?.findings.every((one) => one.file !== undefined || !fails(standingOf(one, accepted)))
-  const remembered = new Map(
-    all.map((one) => [one, cache.recall(one, settings)] as const).filter(([, result]) => isUsable(result)),
-  )
+  const remembered = fresh ? new Map<Conflict, ConflictResult>() : cache.recallAll(all, settings, accepted)
   const conflicts = all.filter((one) => !remembered.has(one))
   if (conflicts.length > 0)
     progress.say(

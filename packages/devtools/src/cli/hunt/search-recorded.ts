@@ -3,15 +3,17 @@ import { HoldfastError } from 'holdfast/internal'
 import { type Invocation, importModule, textValue } from 'holdfast/internal/cli'
 import { CRASH } from '../../hunt/plan/crash-suspects.ts'
 import { withoutSecrets, withSecrets } from '../../hunt/record/secrets.ts'
+import type { Searched } from '../../hunt/search/agenda.ts'
 import { repeatCrash } from '../../hunt/search/crash-finding.ts'
-import { type Accepted, readAccepted, standingOf } from '../../hunt/search/findings/accepted.ts'
-import { findingsIn, type HuntFinding } from '../../hunt/search/findings/finding.ts'
-import { type Identified, identify, originOf } from '../../hunt/search/findings/identity.ts'
+import { type Accepted, readAccepted } from '../../hunt/search/findings/accepted.ts'
+import { entriesOf, fails } from '../../hunt/search/findings/entries.ts'
+import { findingsIn, type HuntFinding, huntFindingOf } from '../../hunt/search/findings/finding.ts'
+import { identify, originOf } from '../../hunt/search/findings/identity.ts'
 import type { RecordedRace } from '../../hunt/search/findings/race-file.ts'
-import { inLanguageOf } from '../../hunt/search/findings/wording.ts'
+import { isNote } from '../../hunt/search/findings/rank.ts'
+import { remedyOf } from '../../hunt/search/findings/wording.ts'
 import { localSecrets, startingText, withHost } from '../../hunt/search/host.ts'
 import type { RaceOptions, RaceReport } from '../../race/index.ts'
-import { headline } from '../../race/report/difference-text.ts'
 import { withProject } from './with-project.ts'
 
 /** The result of a file that `holdfast hunt` has written for a half-done request. */
@@ -66,12 +68,7 @@ export async function searchRecorded(
       })
       signal.throwIfAborted()
       if (verdict.kind !== 'searched') throw new HoldfastError('HUNT_FAILED', { reason: verdict.reason })
-      const found = verdict.report as RaceReport
-      const report = withRacesOnly(
-        found,
-        identify(findingsIn(found), originOf(verdict.scenario, root)),
-        accepted,
-      )
+      const report = withRacesOnly(verdict, root, accepted)
       if (!verdict.isComplete && report.finding === undefined)
         throw new HoldfastError('HUNT_FAILED', {
           reason: 'the time expired before the likely schedules had run: raise --seconds',
@@ -82,18 +79,30 @@ export async function searchRecorded(
 }
 
 /** Turns the findings that do not fail a hunt into notes. */
-function withRacesOnly(report: RaceReport, all: readonly Identified[], accepted: Accepted): RaceReport {
-  const races = all.filter(({ finding: one, id }) => standingOf({ ...one, id }, accepted) === 'race')
-  const notes = all
-    .filter((entry) => !races.includes(entry))
+function withRacesOnly(
+  { scenario, calls, ...verdict }: Searched,
+  root: string,
+  accepted: Accepted,
+): RaceReport {
+  const report = verdict.report as RaceReport
+  const all = identify(findingsIn(report), originOf(scenario, calls, root))
+  const entries = entriesOf(
+    all.map((one) => huntFindingOf(one, scenario, calls, root)),
+    accepted,
+  )
+  const notes = entries
+    .filter((entry) => !fails(entry))
     .map(
-      ({ finding: one, id }) =>
-        `${headline(one, report.tasks)} (${accepted.has(id) ? `accepted: ${accepted.get(id)}` : 'only a response differs'})`,
+      ({ finding: { id, rank, difference } }) =>
+        `${difference} (${accepted.has(id) ? `accepted: ${accepted.get(id)}` : rank})`,
     )
-  const [finding, ...others] = races.map(({ finding: one }) => ({
-    ...one,
-    remedy: inLanguageOf(one.steps, one.remedy),
-  }))
+  const failing = entries.filter(fails).flatMap(({ ids }) => ids)
+  const [finding, ...others] = all
+    .filter(({ id, rank }) => failing.includes(id) && !isNote(rank))
+    .map((one) => ({
+      ...one.finding,
+      remedy: remedyOf(one, calls[0]?.name !== calls[1]?.name, one.finding.remedies),
+    }))
   const ok = finding === undefined && report.untested.length === 0
   return { ...report, finding, others, ok, notes: [...report.notes, ...notes] }
 }

@@ -1,15 +1,15 @@
 /** Renders the results of a hunt as one page that loads nothing, with the colors and type of the studio. Pure. */
 import { plural } from 'holdfast/internal'
 import { cut, escapeText as escaped } from '../../race/report/escape-text.ts'
-import { fails, type Standing } from '../search/findings/accepted.ts'
+import { type Entry, fails, type Standing } from '../search/findings/entries.ts'
 import { type HuntFinding, summaryOf } from '../search/findings/finding.ts'
 import {
   acceptedGapsOf,
   acceptGapsCommand,
   countTexts,
   coverageTexts,
+  entriesIn,
   explanationOf,
-  findingsOf,
   type HuntReport,
   isComplete,
   leftOutTexts,
@@ -30,10 +30,9 @@ const TONES: Readonly<Record<Standing, string>> = {
 }
 
 export function huntHtml(report: HuntReport): string {
-  const all = (['race', 'half done', 'accepted', 'note'] as const).flatMap((standing) =>
-    findingsOf(report, standing).map((finding) => ({ finding, standing })),
-  )
-  const tone = all.some(({ standing }) => fails(standing)) ? 'bad' : isComplete(report) ? 'good' : 'warn'
+  const entries = entriesIn(report)
+  const all = [...entries.filter(fails), ...entries.filter((entry) => !fails(entry))]
+  const tone = all.some(fails) ? 'bad' : isComplete(report) ? 'good' : 'warn'
   const problems = report.problems.map((text) => ({ text, pairs: [] }))
   const gaps = openGapsOf(report).map((gap) => ({
     text: pairText(gap),
@@ -47,8 +46,8 @@ export function huntHtml(report: HuntReport): string {
 <style>${STYLE}</style>
 <header><small>holdfast hunt</small><h1 class="${tone}">${escaped(verdictOf(report))}</h1>
 <p class="muted">${[countTexts(report).join(' · '), ...leftOutTexts(report)].map(escaped).join('<br>')}</p></header>
-${all.length < 2 ? '' : `<nav class="panel">${all.map(({ finding, standing }) => link(finding, standing)).join('\n')}</nav>`}
-${all.map(({ finding, standing }) => card(finding, standing, report)).join('\n')}
+${all.length < 2 ? '' : `<nav class="panel">${all.map(link).join('\n')}</nav>`}
+${all.map((entry, at) => card(entry, at, report)).join('\n')}
 ${groups('Gaps', gaps)}${gaps.length === 0 ? '' : `<p>To accept these gaps, run <code>${escaped(acceptGapsCommand(report))}</code>.</p>`}
 ${groups('Accepted gaps', acceptedGapsOf(report))}${groups('No verdict', [...problems, ...reasonsOf(report)])}${groups('Other notes', remarksOf(report))}
 ${groups('Calls', [{ text: `${report.requests} recorded`, pairs: coverageTexts(report) }])}${groups('Not searched', unsearchedOf(report))}
@@ -56,40 +55,40 @@ ${groups('Calls', [{ text: `${report.requests} recorded`, pairs: coverageTexts(r
 `
 }
 
-function badge(standing: Standing): string {
-  return `<span class="badge ${TONES[standing]}">${standing}</span>`
+/** @param at the index of the entry. Those that fail the build come first, and are numbered. */
+function badge(entry: Entry, at: number): string {
+  const text = fails(entry) ? `${at + 1}. ${entry.finding.rank}` : entry.standing
+  return `<span class="badge ${TONES[entry.standing]}">${text}</span>`
 }
 
-function link(finding: HuntFinding, standing: Standing): string {
+function link(entry: Entry, at: number): string {
+  const { finding } = entry
   return (
-    `<a href="#${finding.id}">${badge(standing)}<b>${escaped(pairText(finding))}</b>` +
+    `<a href="#${finding.id}">${badge(entry, at)}<b>${escaped(pairText(finding))}</b>` +
     `<span class="muted">${escaped(cut(summaryOf(finding), 120))}</span></a>`
   )
 }
 
-function card(finding: HuntFinding, standing: Standing, { accepted, acceptedFile }: HuntReport): string {
-  const { id, pair, headline, difference, changes, remedy, file, otherRoutes, otherIds = [] } = finding
+function card(entry: Entry, at: number, { accepted, acceptedFile }: HuntReport): string {
+  const { finding } = entry
+  const { id, pair, bodies, headline, difference, changes, remedy, file, otherRoutes } = finding
   const code = (text: string): string => `<code>${escaped(text)}</code>`
   const isCrash = finding.anomaly === 'half done'
   const lanes = isCrash ? { kept: 'before the crash', lost: 'after the crash' } : { A: pair[0], B: pair[1] }
   const heads = Object.entries(lanes).map(
-    ([lane, text]) => `<li class="head ${lane}"><b>${lane}</b> ${escaped(text)}</li>`,
+    ([lane, text], side) =>
+      `<li class="head ${lane}"><b>${lane}</b> ${escaped(text)}${bodies[side] ? `<pre>${escaped(bodies[side])}</pre>` : ''}</li>`,
   )
   const facts = [
     ['Differences', changes.length > 1 && !isCrash ? changes.map(escaped).join('<br>') : ''],
     ['Also in', otherRoutes.map(escaped).join('<br>')],
     ['Accepted', escaped(accepted.get(id) ?? '')],
-    ['Remedy', fails(standing) ? escaped(remedy) : ''],
+    ['Remedy', fails(entry) ? escaped(remedy) : ''],
     ['Repeat', file === undefined ? '' : code(`npx holdfast race ${file}`)],
-    [
-      'Accept',
-      fails(standing)
-        ? `Add ${code([id, ...otherIds].map((one) => `"${one}": "your reason"`).join(', '))} to ${code(acceptedFile)}.`
-        : '',
-    ],
+    ['Accept', fails(entry) ? `Add ${code(`"${id}": "your reason"`)} to ${code(acceptedFile)}.` : ''],
   ].flatMap(([name, html]) => (html === '' ? [] : `<dt>${name}</dt><dd>${html}</dd>`))
-  return `<details class="panel" id="${id}"${fails(standing) ? ' open' : ''}>
-<summary>${badge(standing)}<b>${escaped(pairText(finding))}</b></summary>
+  return `<details class="panel" id="${id}"${fails(entry) ? ' open' : ''}>
+<summary>${badge(entry, at)}<b>${escaped(pairText(finding))}</b></summary>
 <div class="body"><h2>${escaped(headline ?? difference)}</h2>${headline === undefined ? '' : `<p>${escaped(difference)}</p>`}
 <p class="muted">${explanationOf(finding)
     .map(escaped)
@@ -144,19 +143,20 @@ code.muted { font-size: 12px }
 :focus-visible { outline: 2px solid var(--accent); outline-offset: 1px }
 .bad { --tone: light-dark(#bd2c35, #ff8a8d) } .good { --tone: light-dark(#18754a, #5fcf98) }
 .warn { --tone: light-dark(#985a00, #eab557) } .plain { --tone: var(--muted) }
-.badge { display: inline-block; min-width: 68px; margin-right: 10px; padding: 0 8px; border-radius: 10px; text-align: center;
+.badge { display: inline-block; min-width: 112px; margin-right: 10px; padding: 0 8px; border-radius: 10px; text-align: center;
   font-size: 12px; font-weight: 500; color: var(--tone); background: color-mix(in srgb, var(--tone) 12%, transparent) }
 .panel { border: 1px solid var(--line); border-radius: 8px; background: var(--surface); overflow: hidden }
 .panel > * + *, details > .body { border-top: 1px solid var(--line) }
 nav a, summary { display: block; padding: 10px 16px; color: inherit; text-decoration: none; cursor: pointer }
 nav a:hover, summary:hover { background: var(--hover) }
-nav .muted { display: block; margin-left: 78px }
+nav .muted { display: block; margin-left: 122px }
 summary::after { content: "show"; float: right; color: var(--accent) }
 [open] > summary::after { content: "hide" }
 .body { padding: 16px }
 .lanes { display: grid; grid-template-columns: repeat(2, minmax(0, 1fr)); gap: 6px 16px; margin: 16px 0; padding: 0; list-style: none }
 .A, .kept { grid-column: 1; --tone: var(--accent) } .B, .lost { grid-column: 2; --tone: light-dark(#0b7285, #5cc8d9) }
 .head { padding-bottom: 4px; border-bottom: 2px solid var(--tone) }
+.head pre { max-height: 120px; overflow: auto; color: var(--muted) }
 .head b, .step b { color: var(--tone) }
 .step { display: grid; gap: 2px; padding: 8px 12px; border: 1px solid var(--line); border-left: 3px solid var(--tone); border-radius: 6px }
 .step pre { margin: 2px 0; padding: 4px 8px; border-radius: 4px; background: var(--hover) }

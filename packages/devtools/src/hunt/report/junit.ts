@@ -1,10 +1,11 @@
 import { oneLine } from 'holdfast/internal'
 import { escapeText } from '../../race/report/escape-text.ts'
-import { fails, standingOf } from '../search/findings/accepted.ts'
+import { fails } from '../search/findings/entries.ts'
 import { summaryOf } from '../search/findings/finding.ts'
 import {
   byPair,
   coverageNotes,
+  entriesIn,
   failuresOf,
   gapText,
   type HuntReport,
@@ -36,6 +37,9 @@ export function junitOf(report: HuntReport): string {
       result.reason,
     )
   }
+  const failing = entriesIn(report)
+    .filter(fails)
+    .flatMap(({ ids }) => ids)
   const cases = [
     { name: 'recording', body: problems.length === 0 ? '' : element('error', problems.join('; ')) },
     ...failuresOf(report).map((race) => ({
@@ -47,9 +51,7 @@ export function junitOf(report: HuntReport): string {
       body: element(accepted.has(gap.id) ? 'skipped' : 'error', gapText(gap)),
     })),
     ...[...byPair(results)]
-      .filter(
-        ([, all]) => !all.some(({ findings }) => findings.some((one) => fails(standingOf(one, accepted)))),
-      )
+      .filter(([, all]) => !all.some(({ findings }) => findings.some(({ id }) => failing.includes(id))))
       .map(([name, all]) => ({ name, body: bodyOf(worstOf(all)) })),
   ]
   const count = (tag: string): number => cases.filter(({ body }) => body.startsWith(`<${tag}`)).length

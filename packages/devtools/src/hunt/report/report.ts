@@ -2,12 +2,13 @@
 
 import { dirname } from 'node:path'
 import { oneLine, plural } from 'holdfast/internal'
-import { byHarm, type Harm } from '../../race/oracle/harm.ts'
+import type { Harm } from '../../race/oracle/harm.ts'
 import type { Gap } from '../model.ts'
 import { CRASH } from '../plan/crash-suspects.ts'
 import { grouped } from '../record/calls.ts'
 import type { ConflictResult } from '../search/cache.ts'
-import { type Accepted, type Standing, standingOf } from '../search/findings/accepted.ts'
+import type { Accepted } from '../search/findings/accepted.ts'
+import { type Entry, entriesOf, fails, type Standing } from '../search/findings/entries.ts'
 import type { HuntFinding } from '../search/findings/finding.ts'
 import { type CallCoverage, STATES } from './coverage.ts'
 
@@ -37,8 +38,19 @@ export interface HuntReport {
   readonly acceptedFile: string
 }
 
+/** Returns the entries of the report, the most harmful first. */
+export function entriesIn({ results, accepted }: HuntReport): Entry[] {
+  return entriesOf(
+    results.flatMap(({ findings }) => findings),
+    accepted,
+  )
+}
+
+/** Returns the entries that fail the build. */
 export function failuresOf(report: HuntReport): HuntFinding[] {
-  return [...findingsOf(report, 'race'), ...findingsOf(report, 'half done')]
+  return entriesIn(report)
+    .filter(fails)
+    .map(({ finding }) => finding)
 }
 
 /** Returns the results of the conflicts, without the checks for crashes. */
@@ -46,21 +58,8 @@ export function conflictResultsOf({ results }: Pick<HuntReport, 'results'>): Rep
   return results.filter(({ pair }) => pair[1] !== CRASH)
 }
 
-/** Returns one finding for each cause with this standing, the worst first. Accepted findings keep their own reasons. */
-export function findingsOf({ results, accepted }: HuntReport, standing: Standing): HuntFinding[] {
-  const all = results
-    .flatMap(({ findings }) => findings)
-    .filter((finding) => standingOf(finding, accepted) === standing)
-    .sort((a, b) => byHarm(a.harm, b.harm))
-  return [...grouped(all, ({ id, cause }) => (standing === 'accepted' ? id : cause)).values()].map((same) => {
-    const first = same[0] as HuntFinding
-    const routes = new Set(same.flatMap(({ pair, otherRoutes }) => [...pair, ...otherRoutes]))
-    return {
-      ...first,
-      otherRoutes: [...routes].filter((route) => !first.pair.includes(route)),
-      otherIds: [...new Set(same.map(({ id }) => id))].slice(1),
-    }
-  })
+export function findingsOf(report: HuntReport, standing: Standing): HuntFinding[] {
+  return entriesIn(report).flatMap((entry) => (entry.standing === standing ? entry.finding : []))
 }
 
 export function acceptGapsCommand({ acceptedFile }: HuntReport): string {

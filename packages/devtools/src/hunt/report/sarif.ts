@@ -4,6 +4,7 @@
  */
 import { join } from 'node:path'
 import { type HuntFinding, type ShownStep, shownSteps, summaryOf } from '../search/findings/finding.ts'
+import { isNote } from '../search/findings/rank.ts'
 import {
   coverageNotes,
   explanationOf,
@@ -69,7 +70,7 @@ function ruleId(anomaly: string): string {
 }
 
 function resultOf(finding: HuntFinding, folder: string): object {
-  const { id, harm, anomaly, remedy, file } = finding
+  const { id, rank, anomaly, remedy, file } = finding
   const placeOf = (path: string, startLine: number): object => ({
     physicalLocation: {
       artifactLocation: { uri: join(folder, path).split('/').map(encodeURIComponent).join('/') },
@@ -94,7 +95,7 @@ function resultOf(finding: HuntFinding, folder: string): object {
   const text = [...sentences, ...(file === undefined ? [] : [`Repeat: npx holdfast race ${file}`])].join('\n')
   return {
     ruleId: ruleId(anomaly),
-    level: harm === 'body' ? 'note' : 'error',
+    level: isNote(rank) ? 'note' : 'error',
     // In a message, brackets would start a link.
     message: { text: text.replace(/[[\]]/g, '\\$&') },
     locations: [main],

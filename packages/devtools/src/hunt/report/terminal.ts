@@ -3,7 +3,8 @@
 import { oneLine, plural } from 'holdfast/internal'
 import { cut } from '../../race/report/escape-text.ts'
 import { ONE_PROCESS } from '../model.ts'
-import { type HuntFinding, shownSteps } from '../search/findings/finding.ts'
+import { type HuntFinding, shownSteps, summaryOf } from '../search/findings/finding.ts'
+import { isNote } from '../search/findings/rank.ts'
 import {
   acceptedGapsOf,
   acceptGapsCommand,
@@ -40,23 +41,19 @@ export function findingLines(report: HuntReport, width: number): string[] {
       brief('ACCEPTED', one, report.accepted.get(one.id) ?? ''),
     ),
     ...findingsOf(report, 'note').flatMap((one) =>
-      brief('NOTE', one, [one.difference, ...placeOf(one)].join(', at ')),
+      brief('NOTE', one, [summaryOf(one), ...placeOf(one)].join(', at ')),
     ),
     ...remarksOf(report).flatMap((group) => groupLines('NOTE  ', group, width)),
   ]
   const failures = failuresOf(report)
   return [
     ...failures.flatMap((finding) => {
-      const { otherRoutes: others, otherIds = [] } = finding
+      const { otherRoutes: others } = finding
       return [
         `${titleOf(finding)}${isRemembered(finding) ? ' (remembered)' : ''}`,
         ...raceLines(finding, width),
         ...(others.length > 0 ? [`  the same cause is in ${plural(others.length, 'more route')}:`] : []),
         ...others.map((route) => `    ${oneLine(route)}`),
-        ...(otherIds.length > 0
-          ? ['  it makes other data wrong too, with a file and an id for each case:']
-          : []),
-        ...otherIds.map((id) => `    ${id}`),
         '',
       ]
     }),
@@ -158,7 +155,7 @@ export function summaryLines(report: HuntReport, width: number): string[] {
         )),
     ...(conflictResultsOf(report).some(
       ({ findings, remarks }) =>
-        findings.some(({ harm }) => harm !== 'body') && !remarks?.includes(ONE_PROCESS),
+        findings.some(({ rank }) => !isNote(rank)) && !remarks?.includes(ONE_PROCESS),
     )
       ? ['A and B ran in two processes, so locks in memory did not protect them.']
       : []),

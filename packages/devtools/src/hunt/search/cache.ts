@@ -5,6 +5,8 @@ import { join, resolve } from 'node:path'
 import { digest, type Gap } from '../model.ts'
 import type { Conflict } from '../plan/conflicts.ts'
 import { kindOf } from '../record/calls.ts'
+import type { Accepted } from './findings/accepted.ts'
+import { entriesOf, fails } from './findings/entries.ts'
 import type { HuntFinding } from './findings/finding.ts'
 
 /** How far the search of a conflict has got. */
@@ -67,6 +69,25 @@ export class HuntCache {
     if (result?.findings === undefined || key !== this.#keyOf(conflict, settings)) return undefined
     const hasFiles = result.findings.every(({ file = '' }) => existsSync(resolve(this.#root, file)))
     return hasFiles ? result : undefined
+  }
+
+  /** Returns the cached results, except those of an entry that has no file, because it is no longer accepted. */
+  recallAll(
+    conflicts: readonly Conflict[],
+    settings: unknown,
+    accepted: Accepted,
+  ): Map<Conflict, ConflictResult> {
+    const all = conflicts.flatMap((conflict) => {
+      const result = this.recall(conflict, settings)
+      return result === undefined ? [] : [[conflict, result] as const]
+    })
+    const unfiled = entriesOf(
+      all.flatMap(([, { findings }]) => findings),
+      accepted,
+    )
+      .filter((entry) => fails(entry) && entry.finding.file === undefined)
+      .flatMap(({ ids }) => ids)
+    return new Map(all.filter(([, { findings }]) => !findings.some(({ id }) => unfiled.includes(id))))
   }
 
   /** Stores the results, apart from those without a verdict, and the gaps. */

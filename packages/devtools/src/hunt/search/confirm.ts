@@ -9,7 +9,8 @@
  * called an entry. Starting the command is slow, so each host tries all open jobs, including those of other test files,
  * unless it keeps failing them. The last entry of a request is that very request. See `plan/own-test.ts`.
  *
- * The phases are: the first pass, the checks for crashes, the deeper search, and the remedies.
+ * The phases are: the first pass, the checks for crashes, the deeper search, and the remedies. The first entries of the
+ * report get their remedies at once, so that a hunt that runs out of time has them too.
  * Neither a finding nor an acceptance shortens a search. Otherwise, accepting one race would uncover the next.
  */
 
@@ -58,6 +59,8 @@ export interface RunCounts {
 const REMEDY_SHARE = 0.2
 /** Each part of the deeper search gets this share of the runs of the first pass, but at least `minRuns`. */
 const DEEPER = { share: 0.1, minRuns: 20, schedules: 24 }
+/** So many entries get their remedies at once. Each may take so long, even beyond the time limit. */
+const FIRST_REMEDIES = { count: 3, seconds: 20 }
 const START_MS = 60_000
 /** A start is given up a little after the time limit, so that its jobs count as unfinished and not as failed. */
 const LATE_MS = 100
@@ -95,6 +98,14 @@ export class Confirmation {
   }
 
   async run(): Promise<void> {
+    try {
+      await this.#useHosts()
+    } finally {
+      this.#races.removeSuperseded()
+    }
+  }
+
+  async #useHosts(): Promise<void> {
     const { signal, progress } = this.#options
     const { exitCode, durationMs } = this.#recording
     const longestMs = START_MS + (exitCode === undefined ? Math.min(durationMs, START_MS) : 2 * durationMs)
@@ -119,7 +130,11 @@ export class Confirmation {
 
   /** Returns the jobs that need a host, the most urgent first. */
   #waitingJobs(): Job[] {
-    return [...this.#agenda.waiting(), ...(this.#unexplored ?? []), ...this.#races.withoutRemedy.values()]
+    return [
+      ...this.#agenda.waiting(),
+      ...(this.#unexplored ?? []),
+      ...this.#races.withoutRemedy().map(([, job]) => job),
+    ]
   }
 
   #entryFor(jobs: readonly Job[], isFirst: boolean): StopCondition {
@@ -140,11 +155,7 @@ export class Confirmation {
   async #useHost(host: Host, entry: StopCondition): Promise<void> {
     const hasStarted = host.isAlive
     const goesOn = (reserve = 0) => this.#secondsLeft() > reserve && host.isAlive === hasStarted
-    const counted = async (phase: keyof RunCounts, work: () => Promise<void>) => {
-      const before = host.runs
-      await work()
-      this.runs[phase] += host.runs - before
-    }
+    const counted = (phase: keyof RunCounts, work: () => Promise<void>) => this.#counted(host, phase, work)
     for (const isCrash of [false, true]) {
       const open = () => this.#agenda.open().filter(({ relation }) => (relation === 'crash') === isCrash)
       await counted('firstPass', () => this.#decide(host, entry, open(), goesOn))
@@ -155,6 +166,14 @@ export class Confirmation {
       this.#searchDeeper(host, entry, () => goesOn(remedies ? seconds * REMEDY_SHARE : 0)),
     )
     if (!this.#unexplored?.size) await counted('remedies', () => this.#tryRemedies(host, entry, goesOn))
+  }
+
+  /** Counts the runs of `work`, except for those that an inner call has counted. */
+  async #counted(host: Host, phase: keyof RunCounts, work: () => Promise<void>): Promise<void> {
+    const uncounted = () => host.runs - Object.values(this.runs).reduce((sum, count) => sum + count)
+    const before = uncounted()
+    await work()
+    this.runs[phase] += uncounted() - before
   }
 
   /** Tries the jobs of each conflict, until one has shown it. */
@@ -217,6 +236,9 @@ export class Confirmation {
       }
     const result = await this.#races.keep(host, entry, job, verdict)
     this.#agenda.record(job, entry, verdict, result)
+    for (const [id] of this.#races.withoutRemedy(FIRST_REMEDIES.count))
+      if (this.#races.isFoundOn(host, id))
+        await this.#counted(host, 'remedies', () => this.#races.tryRemedies(host, id, FIRST_REMEDIES.seconds))
     return result
   }
 
@@ -259,7 +281,7 @@ export class Confirmation {
         ...(given.depth === 'schedules' && { schedules }),
       },
       conflictOf: (task, split) => this.#names.idOf(relation, task === 0 ? [a, b] : [b, a], split),
-      isKnown: (finding) => this.#races.isKnown(finding, scenario),
+      isKnown: (finding, calls) => this.#races.isKnown(finding, scenario, calls),
       expected: isOwn
         ? undefined
         : example[0].statements.flatMap(({ text }) => (hasKind({ text }, 'query') ? shapeOf(text) : [])),
@@ -291,17 +313,18 @@ export class Confirmation {
   }
 
   async #tryRemedies(host: Host, entry: StopCondition, goesOn: () => boolean): Promise<void> {
-    for (const [id, job] of this.#races.withoutRemedy) {
+    for (const [id, job] of this.#races.withoutRemedy()) {
       if (!goesOn() || !canRun(job, entry)) continue
-      this.#races.withoutRemedy.delete(id)
       // Each host has its own rows and ids, so the trials need a finding of this host.
-      if (this.#races.foundOn(host, id) === undefined) {
+      if (!this.#races.isFoundOn(host, id)) {
         const verdict = await this.#search(host, job, true, { depth: 'splits' })
-        if (verdict.kind === 'searched') await this.#races.keep(host, entry, job, verdict)
+        if (verdict.kind === 'searched') job.deeper.push(await this.#races.keep(host, entry, job, verdict))
       }
-      const finding = this.#races.foundOn(host, id)
-      const seconds = Math.min(this.#secondsLeft(), this.#options.seconds * REMEDY_SHARE)
-      this.#races.setRemedy(id, finding && seconds > 0 ? await host.remedy({ finding, seconds }) : undefined)
+      await this.#races.tryRemedies(
+        host,
+        id,
+        Math.min(this.#secondsLeft(), this.#options.seconds * REMEDY_SHARE),
+      )
     }
   }
 

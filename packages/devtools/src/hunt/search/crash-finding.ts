@@ -126,10 +126,12 @@ function crashFindingOf(
   const id = idOf(`${name} crash`, [...missing].sort())
   return {
     id,
-    cause: id,
+    cause: { code: id, routes: [name], targets: [id], extent: missing.length },
+    rank: 'half done',
     harm: 'rows',
     anomaly: 'half done',
     pair: [name, CRASH],
+    bodies: [],
     otherRoutes: [],
     senders: 'one request',
     difference: `a crash can lose: ${missing.join(', ')}`,

@@ -187,8 +187,9 @@ export class ForkedTests {
         copy,
         operations: this.#rows,
         timeOf: (image) => this.#images.get(image)?.atMs ?? 0,
+        requestOf: (image, into) => this.#requestOf(image, into),
         perform: ({ image = '' }, aheadMs, into) => {
-          const request = into === undefined ? undefined : moved(this.#callOf(image), this.#callOf(into))
+          const request = into === undefined ? undefined : this.#requestOf(image, into)
           return this.#perform(into ?? image, { port, aheadMs, request })
         },
       }
@@ -224,6 +225,12 @@ export class ForkedTests {
     this.#readers.set(target.database, reader)
     const own = [...(this.#launched as Launched).proxy.sessions].filter(({ login }) => login.owner === owner)
     this.#rows.set(key, await reader.read(own).finally(() => reader.close()))
+  }
+
+  #requestOf(key: string, into: string | undefined): HttpRequest {
+    return into === undefined
+      ? (this.#images.get(key) as Image).request
+      : moved(this.#callOf(key), this.#callOf(into))
   }
 
   #callOf(key: string): ObservedCall {

@@ -9,6 +9,7 @@
 import { Agent } from 'node:http'
 import { setTimeout as delay } from 'node:timers/promises'
 import { HoldfastError, messageOf, plural } from 'holdfast/internal'
+import type { RemedyResult } from '../../race/report/remedy-result.ts'
 import { isTracing } from '../../race/scheduler/call-stacks.ts'
 import { loadSqlParser } from '../../sql/parser.ts'
 import type { DatabaseState } from '../database-state.ts'
@@ -60,8 +61,8 @@ export interface Host {
   search(search: Search): Promise<PairVerdict>
   /** @param isThorough also finds the lines of the writes, and waits for pollers. Both are slow. */
   checkCrash(scenario: CrashScenario, isThorough?: boolean): Promise<CrashVerdict>
-  /** Tries remedies for a finding. Returns undefined if no trial produced a result. */
-  remedy(search: RemedySearch): Promise<string | undefined>
+  /** Tries remedies for a finding, until one removes it. */
+  remedy(search: RemedySearch): Promise<RemedyResult[]>
   /** True if a forked test has made this call as recorded, and so does not need the tests before it. */
   isAsRecorded(call: RecordedCall): boolean
   /** Repeats actions in the way that worked for the last search. */
@@ -156,7 +157,7 @@ export async function withHost<T>(
         unlessForkFailed(search.scenario, await call((one) => one.search(search), search.options.seconds)),
       checkCrash: async (scenario, isThorough = false) =>
         unlessForkFailed(scenario, await call((one) => one.checkCrash(scenario, isThorough))),
-      remedy: (search) => call((one) => one.remedy(search), search.seconds),
+      remedy: async (search) => (await call((one) => one.remedy(search), search.seconds)) ?? [],
     })
   } finally {
     await Promise.all(copies.map((one) => one.stop()))

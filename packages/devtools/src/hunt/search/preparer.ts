@@ -13,6 +13,7 @@ import { issuedBy, withRenewedCredentials } from '../record/credentials.ts'
 import type { RowReader } from '../record/recorded-rows.ts'
 import { plainResponse, plainRow } from './compared.ts'
 import { Replayer } from './crash-replayer.ts'
+import type { Calls } from './findings/rank.ts'
 import { observe, type PreparedRace } from './rehearse.ts'
 import type { Application, Server } from './server.ts'
 import { RESPONSE, withoutPlaces } from './unstable.ts'
@@ -78,6 +79,15 @@ export class Preparer {
     if (pausedCall === undefined)
       throw new Error(`the second run of your command did not reach ${scenario.actions[0].name}`)
     return inOwnTest(scenario, pausedCall)
+  }
+
+  /** Returns the actions of a resolved scenario, with the requests that are really sent. */
+  callsOf({ actions }: HuntScenario): Calls {
+    const [server] = this.#application.servers
+    return actions.map(({ name, request, image, isMoved }) => ({
+      name,
+      request: (image && server.requestOf?.(image, isMoved ? actions[0].image : undefined)) || request,
+    }))
   }
 
   /** Returns the places that the runs of these actions do not compare. The caller may add some. */

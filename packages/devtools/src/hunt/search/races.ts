@@ -1,16 +1,22 @@
-/** Collects the findings of all searches. Each id keeps its first example, gets one file, and gathers its routes. */
+/**
+ * Collects the findings of all searches. Each id keeps its first example, and gathers its routes. The most harmful
+ * finding of each failing entry gets a file and a remedy. See `findings/entries.ts`.
+ */
+import { existsSync, rmSync } from 'node:fs'
 import type { RaceFinding } from '../../race/index.ts'
-import { byHarm } from '../../race/oracle/harm.ts'
 import type { Action, HuntScenario, StopCondition } from '../model.ts'
 import type { ConflictNames } from '../plan/names.ts'
 import type { Project } from '../record/launch.ts'
 import { withoutSecrets } from '../record/secrets.ts'
 import type { Job, Searched } from './agenda.ts'
 import type { ConflictResult } from './cache.ts'
-import { type Accepted, standingOf } from './findings/accepted.ts'
-import { findingsIn, type HuntFinding, huntFindingOf, noteIfHarmless } from './findings/finding.ts'
+import type { Accepted } from './findings/accepted.ts'
+import { entriesOf, fails } from './findings/entries.ts'
+import { findingsIn, type HuntFinding, huntFindingOf } from './findings/finding.ts'
 import { identify, originOf, racingUsesOf } from './findings/identity.ts'
-import { writeRaceFile } from './findings/race-file.ts'
+import { raceFileOf, writeRaceFile } from './findings/race-file.ts'
+import { byRank, type Calls, isNote, ranked } from './findings/rank.ts'
+import { remedyOf } from './findings/wording.ts'
 import type { Host } from './host.ts'
 import { minimize } from './minimize.ts'
 
@@ -23,14 +29,22 @@ export interface RacesOptions {
   progress(text: string): void
 }
 
+/** A finding as the search of one host has returned it. Each host has its own rows and ids. */
+interface Sighting {
+  readonly finding: RaceFinding
+  readonly calls: Calls
+}
+
 export class Races {
-  /** For each new race whose remedies are not tried yet, the job that has found it. */
-  readonly withoutRemedy = new Map<string, Job>()
   readonly #project: Project
   readonly #names: ConflictNames
   readonly #options: RacesOptions
   readonly #first = new Map<string, HuntFinding>()
-  readonly #found = new WeakMap<Host, Map<string, RaceFinding>>()
+  readonly #sightings = new WeakMap<Host, Map<string, Sighting>>()
+  /** For each new race whose remedies are not tried yet, the job that has found it. */
+  readonly #untried = new Map<string, Job>()
+  /** The ids whose files did not exist before this hunt. */
+  readonly #created = new Set<string>()
 
   constructor(project: Project, names: ConflictNames, options: RacesOptions) {
     this.#project = project
@@ -47,58 +61,113 @@ export class Races {
     for (const one of findings) if (!this.#first.has(one.id)) this.#first.set(one.id, one)
   }
 
-  isKnown(finding: RaceFinding, scenario: HuntScenario): boolean {
-    const origin = originOf(scenario, this.#project.root)
-    return identify([noteIfHarmless(finding, scenario)], origin).some(({ id }) => this.#first.has(id))
+  isKnown(finding: RaceFinding, scenario: HuntScenario, calls: Calls): boolean {
+    return identify([finding], originOf(scenario, calls, this.#project.root)).some(({ id }) =>
+      this.#first.has(id),
+    )
   }
 
-  foundOn(host: Host, id: string): RaceFinding | undefined {
-    return this.#found.get(host)?.get(id)
+  /** Returns the id and the job of each entry that still needs a remedy, among the first `count` of the report. */
+  withoutRemedy(count?: number): [string, Job][] {
+    return this.#shownIds()
+      .slice(0, count)
+      .flatMap((id) => (this.#untried.has(id) ? [[id, this.#untried.get(id) as Job] as [string, Job]] : []))
   }
 
-  setRemedy(id: string, remedy: string | undefined): void {
-    if (remedy !== undefined) this.#first.set(id, { ...(this.#first.get(id) as HuntFinding), remedy })
+  isFoundOn(host: Host, id: string): boolean {
+    return this.#sightings.get(host)?.has(id) === true
   }
 
-  /** Returns each race once, as it is now. Of the notes, only one is kept, and only if there is nothing else. */
+  /** Tries the remedies once. Without a sighting on this host, they stay untried. */
+  async tryRemedies(host: Host, id: string, seconds: number): Promise<void> {
+    this.#untried.delete(id)
+    const [sighting, shown] = [this.#sightings.get(host)?.get(id), this.#first.get(id) as HuntFinding]
+    if (sighting === undefined) return
+    const results = await host.remedy({ finding: sighting.finding, seconds })
+    if (results.every(({ result }) => result === 'not tried')) return
+    const remedy = remedyOf(
+      ranked(sighting.finding, sighting.calls),
+      shown.pair[0] !== shown.pair[1],
+      results,
+    )
+    this.#first.set(id, { ...shown, remedy: withoutSecrets(remedy, host.secrets) })
+  }
+
+  /** Returns each race once, as it is now. Of the differing bodies, only one is kept, and only if there is nothing else. */
   latest(findings: readonly HuntFinding[]): HuntFinding[] {
     return [...new Set(findings.map(({ id }) => this.#first.get(id) as HuntFinding))]
-      .sort((a, b) => byHarm(a.harm, b.harm))
-      .filter(({ harm }, at) => at === 0 || harm !== 'body')
+      .sort((a, b) => byRank(a.rank, b.rank))
+      .filter(({ rank }, at) => at === 0 || rank !== 'differing body')
   }
 
-  /** Stores the findings of a search, and writes a file for each new race. */
+  /** Stores the findings of a search, and writes a file for each one that its entry now shows. */
   async keep(host: Host, entry: StopCondition, job: Job, verdict: Searched): Promise<ConflictResult> {
-    const { out, accepted, remedies, progress } = this.#options
-    const [{ report, scenario }, { secrets }, { root }] = [verdict, host, this.#project]
-    const found = this.#found.get(host) ?? new Map<string, RaceFinding>()
-    this.#found.set(host, found)
+    const [{ report, scenario, calls }, { secrets }, { root }] = [verdict, host, this.#project]
+    const sightings = this.#sightings.get(host) ?? new Map<string, Sighting>()
+    this.#sightings.set(host, sightings)
     const findings: HuntFinding[] = []
-    for (const { id, cause, finding } of identify(
-      report ? findingsIn(report) : [],
-      originOf(scenario, root),
-    )) {
-      let shown = huntFindingOf({ id, cause, finding: withoutSecrets(finding, secrets) }, scenario, root)
-      if (!found.has(id)) found.set(id, finding)
-      if (!this.#first.has(id) && standingOf(shown, accepted) === 'race') {
-        const needed = await neededPartOf(verdict, finding, host)
-        shown = { ...shown, file: writeRaceFile(this.#project, { out, id, secrets }, { entry, ...needed }) }
-        if (remedies) this.withoutRemedy.set(id, job)
-        progress(`confirmed a race of ${shown.pair.join(' and ')}`)
+    for (const identified of identify(report ? findingsIn(report) : [], originOf(scenario, calls, root))) {
+      const { id, explored: finding } = identified
+      const hidden = withoutSecrets({ finding: identified.finding, calls }, secrets)
+      const shown = huntFindingOf({ ...identified, finding: hidden.finding }, scenario, hidden.calls, root)
+      const isNew = !this.#first.has(id)
+      if (!sightings.has(id)) sightings.set(id, { finding, calls })
+      this.#gather(shown, finding)
+      // Findings of different code may still part, if that code turns out to be shared.
+      const ofSameCode = this.all.filter(({ cause }) => cause.code === shown.cause.code)
+      if (isNew && this.#shownIds(ofSameCode).includes(id)) {
+        this.#writeFile(id, host, { entry, ...(await neededPartOf(verdict, finding, host)) })
+        if (this.#options.remedies) this.#untried.set(id, job)
+        this.#options.progress(`confirmed a race of ${shown.pair.join(' and ')}`)
       }
-      const first = this.#first.get(id) ?? shown
-      const { task, uses } = racingUsesOf(finding)
-      const [read, write] = [uses[0], uses.at(-1)]
-      const sharing = read && write ? this.#names.routesSharing(shown.pair[task] as string, read, write) : []
-      const routes = new Set([...first.otherRoutes, ...shown.pair, ...sharing])
-      this.#first.set(id, { ...first, otherRoutes: [...routes].filter((one) => !first.pair.includes(one)) })
       findings.push(shown)
     }
-    const isRace = findings.some((one) => standingOf(one, accepted) === 'race')
+    const isRace = findings.some(({ id, rank }) => !isNote(rank) && !this.#options.accepted.has(id))
     const notes = report?.notes.map((note) => note.replace(/^[AB] /, 'a request ')) ?? []
     const reason = isRace ? undefined : doubtOf(verdict)
     const result = { findings, remarks: [...notes, ...verdict.ignored] }
     return reason === undefined ? { ...result, kind: 'clean' } : { ...result, kind: 'unknown', reason }
+  }
+
+  /** Removes each new file whose entry has since got a worse finding, or an accepted one. */
+  removeSuperseded(): void {
+    const shown = this.#shownIds()
+    for (const id of [...this.#created].filter((one) => !shown.includes(one))) {
+      const { file: _, ...finding } = this.#first.get(id) as HuntFinding
+      this.#first.set(id, finding)
+      rmSync(raceFileOf(this.#project.root, this.#options.out, id), { force: true })
+    }
+  }
+
+  /** Returns the ids of the failing entries, in the order of the report. */
+  #shownIds(findings = this.all): string[] {
+    return entriesOf(findings, this.#options.accepted)
+      .filter(fails)
+      .map(({ finding }) => finding.id)
+  }
+
+  /** Adds the routes of this example, and those that share its code, to the first example of its id. */
+  #gather(shown: HuntFinding, finding: RaceFinding): void {
+    const first = this.#first.get(shown.id) ?? shown
+    const { task, uses } = racingUsesOf(finding)
+    const [read, write] = [uses[0], uses.at(-1)]
+    const sharing = read && write ? this.#names.routesSharing(shown.pair[task] as string, read, write) : []
+    const routes = new Set([...first.otherRoutes, ...shown.pair, ...sharing])
+    this.#first.set(shown.id, {
+      ...first,
+      cause: {
+        ...first.cause,
+        routes: [...new Set([...first.cause.routes, ...shown.cause.routes, ...sharing])],
+      },
+      otherRoutes: [...routes].filter((one) => !first.pair.includes(one)),
+    })
+  }
+
+  #writeFile(id: string, { secrets }: Host, race: HuntScenario & { readonly entry: StopCondition }): void {
+    const { out } = this.#options
+    if (!existsSync(raceFileOf(this.#project.root, out, id))) this.#created.add(id)
+    const file = writeRaceFile(this.#project, { out, id, secrets }, race)
+    this.#first.set(id, { ...(this.#first.get(id) as HuntFinding), file })
   }
 }
 

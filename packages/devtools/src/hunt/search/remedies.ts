@@ -4,14 +4,13 @@ import { exploreOnce } from '../../race/explore.ts'
 import type { ResolvedOptions } from '../../race/race.ts'
 import { type Proposal, propose } from '../../race/remedy/propose.ts'
 import { tryRemedies } from '../../race/remedy/try-remedies.ts'
-import { type RemedyResult, recommended } from '../../race/report/remedy-result.ts'
+import type { RemedyResult } from '../../race/report/remedy-result.ts'
 import { type RaceReport, wantsRemedies, withRemedies } from '../../race/report/report.ts'
 import { realNow } from '../../race/scheduler/real-time.ts'
 import type { StepStatement } from '../../race/scheduler/task.ts'
 import type { Exploration } from '../../race/search/explorer.ts'
 import type { DatabaseState } from '../database-state.ts'
 import { digest, type HuntScenario, type RemedySearch } from '../model.ts'
-import { inLanguageOf } from './findings/wording.ts'
 import type { PreparedRace } from './rehearse.ts'
 import { STALL_MS } from './runs.ts'
 import { splitSchedulesOf } from './screen.ts'
@@ -22,17 +21,19 @@ export const LIKELY_SCHEDULES = 40
 export interface Explored {
   readonly found: Exploration
   readonly options: ResolvedOptions
-  /** The report as `hunt` judges it. */
+  /** The report, with the findings in the order of their ranks. */
   readonly report: RaceReport
+  /** False if there are only notes. */
+  readonly hasRace: boolean
 }
 
-/** Tries remedies until one removes the race. Returns undefined if no trial produced a result. */
+/** Tries remedies until one removes the race. Returns the results of the trials. */
 export async function firstRemedy(
   race: PreparedRace,
   scenario: HuntScenario,
   found: Exploration,
   { finding, seconds }: RemedySearch,
-): Promise<string | undefined> {
+): Promise<RemedyResult[]> {
   const { tasks, coverage } = found.report
   const endMs = realNow() + seconds * 1_000
   const schedules = finding.preemptions > 1 ? Math.max(LIKELY_SCHEDULES, 2 * finding.run) : undefined
@@ -62,19 +63,17 @@ export async function firstRemedy(
     results.push(...tried)
     if (tried.some(({ result }) => result === 'removes')) break
   }
-  return results.every(({ result }) => result === 'not tried')
-    ? undefined
-    : inLanguageOf(finding.steps, recommended(finding.advice, results))
+  return results
 }
 
 /** Returns the report with the trials of all remedies, if the options ask for them. */
 export async function withAllRemedies(
   race: PreparedRace,
   scenario: HuntScenario,
-  { found, options, report }: Explored,
+  { found, options, report, hasRace }: Explored,
 ): Promise<RaceReport> {
   const { finding, tasks } = report
-  if (!wantsRemedies(report, options) || finding?.harm === 'body') return report
+  if (!wantsRemedies(report, options) || !hasRace) return report
   const proposals = finding && proposalsFor(finding, tasks, found.catalog)
   const treated = { ...race, guesses: splitsOn(scenario, race.state) }
   return withRemedies(report, await tryRemedies(treated, found, options, exploreOnce, proposals))

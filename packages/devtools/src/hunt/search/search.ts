@@ -1,6 +1,7 @@
 import type { RaceFinding, RaceOptions } from '../../race/index.ts'
 import type { HuntScenario } from '../model.ts'
 import type { Split } from '../plan/splits.ts'
+import type { Calls } from './findings/rank.ts'
 
 /** The search of two actions. */
 export interface Search {
@@ -16,7 +17,7 @@ export interface Search {
   /** The conflicts whose splits need not run again. */
   readonly searched?: ReadonlySet<string> | undefined
   /** True if an earlier search has confirmed this finding. */
-  isKnown?(finding: RaceFinding): boolean
+  isKnown?(finding: RaceFinding, calls: Calls): boolean
   /** The first action must send these statements. This shows that the process runs the recorded code. */
   readonly expected?: readonly string[] | undefined
   /** For each action that starts from its own recorded rows, the tables that it must write for a verdict. */

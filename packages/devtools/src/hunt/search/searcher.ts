@@ -10,6 +10,7 @@
 import { isHoldfastError, messageOf } from 'holdfast/internal'
 import { resolveRaceOptions } from '../../race/race.ts'
 import { headline } from '../../race/report/difference-text.ts'
+import type { RemedyResult } from '../../race/report/remedy-result.ts'
 import type { RaceFinding } from '../../race/report/report.ts'
 import { realNow } from '../../race/scheduler/real-time.ts'
 import type { Exploration } from '../../race/search/explorer.ts'
@@ -25,7 +26,8 @@ import {
 import { usesOf } from '../plan/uses.ts'
 import { RowReader } from '../record/recorded-rows.ts'
 import { type CrashVerdict, checkCrash } from './crash-check.ts'
-import { findingsIn, withHarmlessRemovals } from './findings/finding.ts'
+import { findingsIn } from './findings/finding.ts'
+import { byRank, isNote, ranked } from './findings/rank.ts'
 import { Preparer, type Setting, settingsFor } from './preparer.ts'
 import { type Declined, observe, type PreparedRace, rehearse, unknown } from './rehearse.ts'
 import { type Explored, firstRemedy, LIKELY_SCHEDULES, withAllRemedies } from './remedies.ts'
@@ -121,7 +123,7 @@ export class Searcher {
   }
 
   /** Tries remedies until one removes the race. */
-  async remedy({ finding, seconds }: RemedySearch): Promise<string | undefined> {
+  async remedy({ finding, seconds }: RemedySearch): Promise<RemedyResult[]> {
     const { scenario, setting, ...found } = this.#found.get(finding) as Found
     return firstRemedy(await this.#preparer.prepare(scenario, setting), scenario, found, { finding, seconds })
   }
@@ -192,6 +194,7 @@ export class Searcher {
     return {
       kind: 'searched',
       scenario,
+      calls: this.#preparer.callsOf(scenario),
       ...facts,
       report,
       isComplete: explored?.isComplete ?? true,
@@ -247,13 +250,20 @@ export class Searcher {
       seconds: Math.max(1, (endMs - realNow()) / 1_000),
     })
     const onlyGuesses = search.depth !== 'schedules'
-    const found = await explore({ guesses: () => guesses, onlyGuesses, ...(isKnown && { isKnown }) }, options)
-    const report = withHarmlessRemovals(found.report, scenario)
-    const { finding, coverage } = report
+    const calls = this.#preparer.callsOf(scenario)
+    const known = isKnown && { isKnown: (one: RaceFinding) => isKnown(one, calls) }
+    const found = await explore({ guesses: () => guesses, onlyGuesses, ...known }, options)
+    const rankOf = (one: RaceFinding) => ranked(one, calls).rank
+    const [finding, ...others] = findingsIn(found.report).sort((one, other) =>
+      byRank(rankOf(one), rankOf(other)),
+    )
+    const report = { ...found.report, finding, others }
+    const { coverage } = report
+    const hasRace = finding !== undefined && !isNote(rankOf(finding))
     if (finding?.anomaly === 'state outlives setup')
       return { ...unknown(finding.explanation), isUnstable: true }
     const [, cache] = [...a.copy.cacheKeys].find(([key]) => b.copy.cacheKeys.has(key)) ?? []
-    if (cache !== undefined && finding?.difference !== undefined && finding.harm !== 'body')
+    if (cache !== undefined && hasRace && finding.difference !== undefined)
       return {
         kind: 'doubtful',
         reason:
@@ -262,10 +272,7 @@ export class Searcher {
         remedy: 'run the tests with a cache server, and pass --allow HOST:PORT',
       }
     // A search without a race proves little if a token has expired in the meantime, for example.
-    const afterwards =
-      finding === undefined || finding.harm === 'body'
-        ? await rehearse(race, run, search, false)
-        : { untested: [] }
+    const afterwards = hasRace ? { untested: [] } : await rehearse(race, run, search, false)
     if ('reason' in afterwards) return unknown(`after the search, ${afterwards.reason}`)
     const untested = [...report.untested, ...afterwards.untested]
     // Error responses are not failures here. `rehearse` has checked that they match the recording.
@@ -273,6 +280,7 @@ export class Searcher {
     return {
       found,
       options,
+      hasRace,
       report: { ...report, failing: [], untested, ok },
       isComplete: onlyGuesses || coverage.seconds < options.seconds || coverage.schedules >= LIKELY_SCHEDULES,
     }

@@ -1,5 +1,5 @@
 import type { DatabaseState } from '../database-state.ts'
-import type { Action, DatabaseAddress } from '../model.ts'
+import type { Action, DatabaseAddress, HttpRequest } from '../model.ts'
 import type { PausedCall } from '../plan/own-test.ts'
 import type { Response } from '../protocols/send.ts'
 import type { Copy } from './copy.ts'
@@ -14,6 +14,8 @@ export interface Server {
   /** Runs a second call in the process of this copy. */
   readonly guest?: Server
   readonly lanes?: { readonly overlaps: number }
+  /** Returns the request that a fork sends for this action. The recording lacks its body. */
+  requestOf?(image: string, into: string | undefined): HttpRequest
   /** Returns the time at which a test has left this image. */
   timeOf?(image: string): number
   /**

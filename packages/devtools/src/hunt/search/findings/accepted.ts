@@ -1,7 +1,6 @@
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { HoldfastError, messageOf } from 'holdfast/internal'
-import type { HuntFinding } from './finding.ts'
 
 /** The reason for each accepted finding or gap, keyed by its id. */
 export type Accepted = ReadonlyMap<string, string>
@@ -38,19 +37,4 @@ export function addAccepted(folder: string, ids: readonly string[], reason: stri
   mkdirSync(folder, { recursive: true })
   writeFileSync(join(folder, ACCEPTED_FILE), `${JSON.stringify(Object.fromEntries(all), undefined, 2)}\n`)
   return all
-}
-
-/** Only `race` and `half done` make the command fail. */
-export type Standing = 'race' | 'half done' | 'accepted' | 'note'
-
-export function standingOf(
-  { id, harm, anomaly }: Pick<HuntFinding, 'id' | 'harm' | 'anomaly'>,
-  accepted: Accepted,
-): Standing {
-  if (accepted.has(id)) return 'accepted'
-  return anomaly === 'half done' ? anomaly : harm === 'body' ? 'note' : 'race'
-}
-
-export function fails(standing: Standing): boolean {
-  return standing === 'race' || standing === 'half done'
 }

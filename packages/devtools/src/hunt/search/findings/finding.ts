@@ -10,25 +10,26 @@ import type {
   ReportedStep,
   SourceLocation,
 } from '../../../race/index.ts'
-import { byHarm } from '../../../race/oracle/harm.ts'
 import { changeText, headline, sortedChanges } from '../../../race/report/difference-text.ts'
+import { cut } from '../../../race/report/escape-text.ts'
 import { answerText, waitText } from '../../../race/report/report-text.ts'
-import { digest, type HuntScenario } from '../../model.ts'
+import { digest, type HttpRequest, type HuntScenario } from '../../model.ts'
 import { userOf } from '../../record/credentials.ts'
-import type { Identified } from './identity.ts'
-import { headlineOf, inLanguageOf } from './wording.ts'
+import type { Cause, Identified } from './identity.ts'
+import { type Calls, hasWrongColumn, isNote, type Rank } from './rank.ts'
+import { headlineOf, remedyOf } from './wording.ts'
 
 export interface HuntFinding {
   /** Identifies the race in files, alerts and acceptances. See `identity.ts`. */
   readonly id: string
-  /** Findings with one cause are reported as one. */
-  readonly cause: string
-  /** In a report, the ids of further findings with this cause. Each is accepted on its own. */
-  readonly otherIds?: readonly string[]
+  readonly cause: Cause
+  readonly rank: Rank
   readonly harm: Harm
-  readonly anomaly: RaceAnomaly | 'half done'
+  readonly anomaly: RaceAnomaly | 'check-then-update' | 'half done'
   /** The names of the requests A and B. */
   readonly pair: readonly [string, string]
+  /** The bodies of these requests, without the fields that look secret. */
+  readonly bodies: readonly string[]
   /** The further routes that have shown this race, or that share its statements. */
   readonly otherRoutes: readonly string[]
   readonly senders: 'one request' | 'same user' | 'different users' | 'unknown'
@@ -40,7 +41,7 @@ export interface HuntFinding {
   readonly changes: readonly string[]
   readonly steps: readonly (ShownStep | FoldedSteps)[]
   readonly remedy: string
-  /** The race file, relative to the project. Notes and accepted findings have none. */
+  /** The race file, relative to the project. Only the finding that a failing entry shows has one. */
   readonly file?: string
 }
 
@@ -67,55 +68,53 @@ export function findingsIn({ finding, others }: RaceReport): RaceFinding[] {
   return finding === undefined ? [] : [finding, ...others]
 }
 
-/** The SQL cannot tell these from the use of a one-time code, which must succeed only once. */
-const REMOVAL = /^DELETE |(\b|_)(delete|destroy|(log|sign)[-_]?out|log[-_]?off)(\b|_)/i
-/** These also name a withdrawal or an approval, so they count only if a row is deleted. */
-const AMBIGUOUS = /(\b|_)(remove|sign[-_]?off)(\b|_)/i
-
-export function withHarmlessRemovals(report: RaceReport, scenario: HuntScenario): RaceReport {
-  const all = findingsIn(report).map((one) => noteIfHarmless(one, scenario))
-  const [finding, ...others] = all.sort((a, b) => byHarm(a.harm, b.harm))
-  return { ...report, finding, others }
-}
-
-/** Makes it a note if the rows are right, and two deletes or sign-outs both report success. */
-export function noteIfHarmless(finding: RaceFinding, { actions }: HuntScenario): RaceFinding {
-  const { harm, difference, deadlock, steps } = finding
-  const names = actions.map(({ name }) => name.replace(/([a-z])([A-Z])/g, '$1 $2'))
-  const deletes = ({ result }: ReportedStep) => result?.command === 'DELETE' && result.rowCount
-  const isHarmless =
-    names.every((name) => REMOVAL.test(name) || (AMBIGUOUS.test(name) && steps.some(deletes))) &&
-    harm === 'status' &&
-    deadlock === undefined &&
-    difference?.changes.every(
-      (change) =>
-        change.kind === 'result' &&
-        !change.fields.some(({ path, is }) => path === 'status' && Number(is) >= 400),
-    )
-  return isHarmless ? { ...finding, harm: 'body' } : finding
-}
-
+/** @param calls the actions of `scenario`, with the requests that were really sent */
 export function huntFindingOf(
-  { id, cause, finding }: Identified,
+  identified: Identified,
   scenario: HuntScenario,
+  calls: Calls,
   root: string,
 ): HuntFinding {
-  const { harm, anomaly, steps, remedy } = finding
+  const { id, cause, rank, finding } = identified
+  const { harm, anomaly } = finding
   const [a, b] = scenario.actions
   return {
     id,
     cause,
+    rank,
     harm,
-    anomaly,
+    // Nothing is lost if both calls write the same values.
+    anomaly:
+      anomaly === 'lost update' && (isNote(rank) || !hasWrongColumn(finding)) ? 'check-then-update' : anomaly,
     pair: [a.name, b.name],
+    bodies: calls.map(({ request }) => shownBody(request)),
     otherRoutes: [],
     senders: sendersOf(scenario),
-    headline: headlineOf(finding),
+    headline: headlineOf(identified),
     difference: headline(finding, ['A', 'B']),
     changes: [...new Set(sortedChanges(finding).map(changeText))].slice(0, MAX_CHANGES),
     steps: foldedSteps(finding, root),
-    remedy: `${inLanguageOf(steps, remedy)} (not tried)`,
+    remedy: `${remedyOf(identified, a.name !== b.name)} (not tried)`,
   }
+}
+
+const SECRET_FIELD = /[\w.-]*(?:passw|secret|token|api_?key|credential)[\w.[\]-]*/.source
+const MAX_BODY = 2_000
+
+/** Hides the fields that look secret, because a report is often published with the results of a build. */
+function shownBody(request: HttpRequest | undefined): string {
+  if (request === undefined) return ''
+  if (request.encoding !== 'utf8') return '(binary data)'
+  const body = request.headers['content-type']?.startsWith('multipart/') ? asForm(request.body) : request.body
+  const hidden = body
+    .replace(new RegExp(`("${SECRET_FIELD}"\\s*:\\s*)"(?:[^"\\\\]|\\\\.)*"`, 'gi'), '$1"…"')
+    .replace(new RegExp(`((?:^|&)${SECRET_FIELD}=)[^&]*`, 'gi'), '$1…')
+  return cut(hidden, MAX_BODY)
+}
+
+function asForm(multipart: string): string {
+  const parts = [...multipart.matchAll(/ name="([^"]*)"[\s\S]*?\r\n\r\n([\s\S]*?)\r\n--/g)]
+  return parts.map(([, name, value = '']) => `${name}=${value.replaceAll('&', '%26')}`).join('&')
 }
 
 function sendersOf({ actions: [a, b] }: HuntScenario): HuntFinding['senders'] {

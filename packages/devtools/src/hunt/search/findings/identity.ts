@@ -1,19 +1,19 @@
 /**
  * Gives each finding the id that names its file, its alert and its acceptance.
  *
- * A race is identified by its harm, the data that ends up wrong, and the code that acts on a stale read. Pairs of
+ * A race is identified by its rank, the data that ends up wrong, and the code that acts on a stale read. Pairs of
  * calls are only its examples. Lines, values, other statements and the rival's code are left out, so that unrelated
  * changes keep the id. If the code has no telling name, its route stands in: two ids for one race are a nuisance,
  * but one id for two races would hide the second behind the acceptance of the first.
  *
- * If a request only fails because its rival has deleted or renamed a row, the rival's write is the cause. One such write
- * breaks every route that reads the row twice, and they are one finding.
+ * If a request only fails because its rival has deleted a row, the rival's write is the cause. One such write breaks
+ * every route that reads the row twice, and they are one note.
  *
  * @see SARIF 2.1.0, appendix B, "Use of fingerprints by result management systems"
  */
 import { relative } from 'node:path'
 import type { RaceFinding, ReportedStep } from '../../../race/index.ts'
-import { harmOf } from '../../../race/oracle/difference.ts'
+import { harmOf, type OutcomeChange } from '../../../race/oracle/difference.ts'
 import { byHarm } from '../../../race/oracle/harm.ts'
 import { textOf } from '../../../race/report/source-location.ts'
 import type { Frame } from '../../../race/scheduler/task.ts'
@@ -21,48 +21,67 @@ import { accessesOf, isBookkeeping, isWrite } from '../../../sql/accesses.ts'
 import { EMPTY_CATALOG } from '../../../sql/catalog.ts'
 import { digest, type HuntScenario } from '../../model.ts'
 import { type Use, usesOf } from '../../plan/uses.ts'
+import { byRank, type Calls, failedTasksOf, type Ranked, ranked, removalOf } from './rank.ts'
 
 interface Origin {
-  /** The names of the calls A and B. */
-  readonly names: readonly string[]
+  readonly calls: Calls
   readonly root: string
   readonly shared: readonly string[]
 }
 
-export interface Identified {
+/** What the findings of one entry have in common. See `entries.ts`. */
+export interface Cause {
+  /** Equal for the races of the same functions. */
+  readonly code: string
+  /** The routes that run the racing code. */
+  readonly routes: readonly string[]
+  /** What a fix has to protect: a table whose row is read and then written, or the key of a check before an insert. */
+  readonly targets: readonly string[]
+  /** The number of tables and columns that end up wrong. */
+  readonly extent: number
+}
+
+export interface Identified extends Ranked {
   readonly id: string
-  /** Equal for the races of one stale read and its write. Their ids differ if other data ends up wrong. */
-  readonly cause: string
-  readonly finding: RaceFinding
+  readonly cause: Cause
+  /** The finding as the explorer has returned it. */
+  readonly explored: RaceFinding
 }
 
-export function originOf({ actions, shared = [] }: HuntScenario, root: string): Origin {
-  return { names: actions.map(({ name }) => name), root, shared }
+export function originOf({ shared = [] }: HuntScenario, calls: Calls, root: string): Origin {
+  return { calls, root, shared }
 }
 
-/** Returns the distinct races among the findings of one search, which come worst first. */
+/** Returns the distinct races among the findings of one search, the most harmful first. */
 export function identify(findings: readonly RaceFinding[], origin: Origin): Identified[] {
-  const all = findings.map((finding) => {
-    const { label, code } = culpritOf(finding, origin)
-    const wrong = wrongDataOf(finding)
-    const staleRead = digest([code, racingSteps(finding)[0]?.reads])
-    const removal = removalIdOf(finding, origin)
-    const cause =
-      removal ??
-      digest([code, checkedKeysOf(finding), racingSteps(finding).at(-1)?.writes, finding.deadlock && wrong])
-    return { finding, wrong, staleRead, cause, id: removal ?? idOf(label, [finding.harm, wrong, code]) }
-  })
+  const all = findings
+    .map((explored) => ({ ...ranked(explored, origin.calls), explored }))
+    .sort((a, b) => byRank(a.rank, b.rank))
+    .map((one) => {
+      const { finding, rank } = one
+      const { label, code, route } = culpritOf(finding, origin)
+      // Which column is overwritten depends on the rival, and so on the tests.
+      const wrong = wrongDataOf(finding, origin.calls[0]?.name === origin.calls[1]?.name)
+      const cause = { code: digest(code), routes: [route], targets: targetsOf(finding), extent: wrong.length }
+      const identified = { ...one, id: idOf(label, [rank, wrong, code]), cause }
+      const staleRead = digest([code, racingSteps(finding)[0]?.reads])
+      return {
+        identified: rank === 'error beside a delete' ? asRemoval(identified, origin) : identified,
+        wrong,
+        staleRead,
+      }
+    })
   // Other schedules often show a milder effect of the same stale read, or a part of the same effect.
-  return all.filter(
-    (one, at) =>
-      !all
-        .slice(0, at)
-        .some(
-          ({ staleRead, finding, wrong }) =>
-            staleRead === one.staleRead &&
-            (byHarm(finding.harm, one.finding.harm) < 0 || one.wrong.every((place) => wrong.includes(place))),
-        ),
-  )
+  const isCovered = (one: (typeof all)[number], at: number) =>
+    all
+      .slice(0, at)
+      .some(
+        ({ staleRead, identified, wrong }) =>
+          staleRead === one.staleRead &&
+          (byHarm(identified.finding.harm, one.identified.finding.harm) < 0 ||
+            one.wrong.every((place) => wrong.includes(place))),
+      )
+  return all.filter((one, at) => !isCovered(one, at)).map(({ identified }) => identified)
 }
 
 /** Returns an id such as `post-withdraw-3f9a1c07`. */
@@ -79,44 +98,20 @@ export function racingUsesOf(finding: RaceFinding): { readonly task: number; rea
   return { task: 'AB'.indexOf(task), uses: usesOf({ statements, state: undefined }) }
 }
 
-/** Names the rival's write, if the rows are right and a request fails because a row that it has read is gone. */
-function removalIdOf(
-  { harm, difference, deadlock, steps }: RaceFinding,
-  { names }: Origin,
-): string | undefined {
-  const [victim] = failedTasksOf(difference)
-  if (harm !== 'status' || deadlock !== undefined || victim === undefined) return undefined
-  const own = steps.filter(({ task }) => task === victim)
-  if (own.some(({ error }) => error !== undefined && !LOST_PARENT.test(error))) return undefined
-  const removals = steps
-    .filter(({ task, result }) => task !== victim && result?.rowCount !== 0)
-    .flatMap((step) => accessesOf(step, EMPTY_CATALOG).map((access) => ({ ...access, step })))
-    .filter(({ kind, table, sets = [], step }) => {
-      const usesIn = (some: readonly ReportedStep[]) =>
-        some.flatMap((one) => accessesOf(one, EMPTY_CATALOG)).filter((one) => one.table === table)
-      const isKey = (column: string) => usesIn(own).some(({ keys }) => keys.has(column))
-      const hasRead = usesIn(own.filter(({ number }) => number < step.number)).length > 0
-      return hasRead && (kind === 'delete' || sets.some(isKey))
-    })
-  // The children of a row are deleted first.
-  const removal = removals.at(-1)
-  return (
-    removal &&
-    idOf(names['AB'.indexOf(removal.step.task)] as string, ['removes', removal.kind, removal.table])
-  )
+function asRemoval(one: Identified, { calls }: Origin): Identified {
+  const { task = '', table = '' } = removalOf(one.finding, calls) ?? {}
+  const route = calls['AB'.indexOf(task)]?.name as string
+  const id = idOf(route, ['removes', table])
+  return { ...one, id, cause: { code: id, routes: [route], targets: [id], extent: 1 } }
 }
 
-/** The violations of a foreign key and of NOT NULL. */
-const LOST_PARENT = /^2350[23]/
-
-function failedTasksOf(difference: RaceFinding['difference']): string[] {
-  return (difference?.changes ?? []).flatMap((change) =>
-    change.kind === 'result' &&
-    (change.error !== undefined ||
-      change.fields.some(({ path, is }) => path === 'status' && Number(is) >= 500))
-      ? change.task
-      : [],
-  )
+/** One lock protects all that a call reads from a row and writes back. Each check before an insert needs its own key. */
+function targetsOf(finding: RaceFinding): string[] {
+  if (finding.deadlock !== undefined) return ['deadlock']
+  const [read] = lastCheckOf(finding)
+  const checked =
+    finding.anomaly === 'check-then-insert' ? checkedKeysOf(finding) : (read?.reads[0] ?? finding.anomaly)
+  return sorted([checked, ...wrongColumnsOf(finding).map(({ table }) => table)])
 }
 
 function racingSteps({ steps, responsible }: RaceFinding): ReportedStep[] {
@@ -127,32 +122,44 @@ function racingSteps({ steps, responsible }: RaceFinding): ReportedStep[] {
  * Names the wrong columns. If no column is wrong, the columns by which the stale read has searched stand in.
  * Rows that are merely inserted elsewhere, such as links or an audit trail, follow from the race and vary with the test.
  */
-function wrongDataOf(finding: RaceFinding): string[] {
+function wrongDataOf(finding: RaceFinding, namesColumns: boolean): string[] {
   const { difference, deadlock, anomaly } = finding
   const steps = racingSteps(finding)
   if (difference === undefined) return [anomaly]
   if (deadlock !== undefined) return sorted([anomaly, ...steps.flatMap(({ writes }) => writes)])
-  const changes = difference.changes.flatMap((change) =>
+  const columns = wrongColumnsOf(finding).map(({ table, column }) =>
+    namesColumns ? `${table}.${column}` : table,
+  )
+  const all = wrongRowsOf(finding).map(({ table }) => table)
+  const raced = all.filter((table) => steps.at(-1)?.writes.includes(table))
+  const tables = raced.length > 0 ? raced : all
+  if (columns.length > 0) return sorted([...columns, ...tables])
+  return sorted([
+    ...tables,
+    checkedKeysOf(finding),
+    ...(failedTasksOf(finding).length > 0 ? ['failure'] : []),
+  ])
+}
+
+function wrongRowsOf({ difference }: RaceFinding): Exclude<OutcomeChange, { kind: 'result' }>[] {
+  return (difference?.changes ?? []).flatMap((change) =>
     change.kind === 'result' || harmOf(change) !== 'rows'
       ? []
       : { ...change, table: change.table.replace(/^.*\./, '') },
   )
+}
+
+function wrongColumnsOf(finding: RaceFinding): { table: string; column: string }[] {
   const updated = finding.steps.flatMap((step) =>
     step.writes.length === 0 || onlyAddsOrRemoves(step) ? [] : step.writes,
   )
-  const columns = changes.flatMap((change) =>
+  return wrongRowsOf(finding).flatMap((change) =>
     change.kind === 'row' && updated.includes(change.table)
       ? change.columns
           .filter((one) => !isBookkeeping(one.column) && harmOf({ ...change, columns: [one] }) === 'rows')
-          .map(({ column }) => `${change.table}.${column}`)
+          .map(({ column }) => ({ table: change.table, column }))
       : [],
   )
-  const all = changes.map(({ table }) => table)
-  const raced = all.filter((table) => steps.at(-1)?.writes.includes(table))
-  const tables = raced.length > 0 ? raced : all
-  if (columns.length > 0) return sorted([...columns, ...tables])
-  const fails = failedTasksOf(difference).length > 0
-  return sorted([...tables, checkedKeysOf(finding), ...(fails ? ['failure'] : [])])
 }
 
 function checkedKeysOf(finding: RaceFinding): string {
@@ -183,7 +190,11 @@ function onlyAddsOrRemoves(step: ReportedStep): boolean {
  * Names the functions from the write up to the one that has also made the read. The writing function alone would
  * not do, because many callers share the `save` of a repository.
  */
-function culpritOf(finding: RaceFinding, { names, root, shared }: Origin): { label: string; code: unknown } {
+function culpritOf(
+  finding: RaceFinding,
+  { calls, root, shared }: Origin,
+): { label: string; code: unknown; route: string } {
+  const names = calls.map(({ name }) => name)
   const steps = racingSteps(finding)
   const write = steps.at(-1)
   const isMutual = write === undefined || finding.deadlock !== undefined
@@ -192,14 +203,14 @@ function culpritOf(finding: RaceFinding, { names, root, shared }: Origin): { lab
   const { uses } = racingUsesOf(finding)
   const last = uses.at(-1)
   if (!isMutual && last !== undefined && uses.every(({ statement }) => shared.includes(statement)))
-    return { label: `${last.kind} ${last.table}`, code: 'shared' }
+    return { label: `${last.kind} ${last.table}`, code: 'shared', route }
   const read = [...lastCheckOf(finding), ...steps].find(({ task }) => task === write?.task)
   const chain = isMutual ? [] : chainOf(read as ReportedStep, write)
   const functions = chain.map(functionOf)
   const label = functions.at(-1)
   return label === undefined || functions.includes(undefined)
-    ? { label: route, code: route }
-    : { label, code: sorted(chain.map(({ file }, at) => `${relative(root, file)} ${functions[at]}`)) }
+    ? { label: route, code: route, route }
+    : { label, code: sorted(chain.map(({ file }, at) => `${relative(root, file)} ${functions[at]}`)), route }
 }
 
 /** Matches a line that reads and writes by itself, such as `get_or_create` and `find_or_create_by`. */

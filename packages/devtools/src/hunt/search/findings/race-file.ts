@@ -1,7 +1,7 @@
 /** Writes the file with which `holdfast race` reproduces a confirmed race. */
 
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
-import { join, relative, resolve } from 'node:path'
+import { dirname, relative, resolve } from 'node:path'
 import type { CrashScenario, HuntScenario, StopCondition } from '../../model.ts'
 import { forkEntries, imagesOf } from '../../plan/images.ts'
 import type { Project } from '../../record/launch.ts'
@@ -24,14 +24,18 @@ export function isRecordedRace(file: string): boolean {
   return file.endsWith('.mjs') && /^export const recordedByHunt = /m.test(readFileSync(file, 'utf8'))
 }
 
+export function raceFileOf(root: string, out: string, id: string): string {
+  return resolve(root, out, `${id}.race.mjs`)
+}
+
 /** Writes the race file and returns its path, relative to the project. */
 export function writeRaceFile(
   { command, serve, isTemporary, root, allow }: Project,
   { out, id, secrets }: { readonly out: string; readonly id: string; readonly secrets: Secrets },
   race: (HuntScenario | CrashScenario) & Pick<Origin, 'entry'>,
 ): string {
-  const folder = resolve(root, out)
-  const file = join(folder, `${id}.race.mjs`)
+  const file = raceFileOf(root, out, id)
+  const folder = dirname(file)
   const recorded: RecordedRace = {
     command: serve === undefined ? command : [],
     serve,

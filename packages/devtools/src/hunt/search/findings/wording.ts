@@ -1,46 +1,80 @@
 /** Words the headline and the remedy of a race for the people who own the application. Pure. */
 import { extname } from 'node:path'
 import type { RaceFinding } from '../../../race/index.ts'
-import { GENERATED } from '../../../race/oracle/difference.ts'
-import { statusClassOf } from '../../../race/oracle/harm.ts'
-import type { RunOutcome } from '../../../race/oracle/outcome.ts'
+import { rowLockText } from '../../../race/remedy/propose.ts'
+import { type Advice, type RemedyResult, recommended } from '../../../race/report/remedy-result.ts'
+import { rowAccessesOf } from '../../../race/report/row-access.ts'
+import { EMPTY_CATALOG } from '../../../sql/catalog.ts'
+import { whyNotLockable } from '../../../sql/rewrite.ts'
+import { classOf, type Rank, type Ranked, secondCallOf } from './rank.ts'
 
 const TASKS = ['A', 'B']
 
+const HEADLINES: Partial<Record<Rank, string>> = {
+  'lost update': 'one request overwrites what the other has written',
+  'repeated record': 'one edit is recorded twice',
+  'error beside a delete': 'a request fails because the other has deleted its row',
+  'differing timestamp': 'only a timestamp differs',
+  'repeated delete': 'two deletes both succeed',
+}
+
 /** Names the harm. Returns undefined if the worst difference says it all. */
-export function headlineOf({ outcome, serial, harm, anomaly, deadlock }: RaceFinding): string | undefined {
-  const orders = serial.filter(({ order }) => order.length === TASKS.length)
+export function headlineOf({ rank, finding }: Ranked): string | undefined {
+  const { outcome, serial, harm, anomaly, deadlock } = finding
   // The explorer's own headline names a deadlock, and an error that was thrown or is missing.
-  const throws = [outcome, ...orders.map((one) => one.outcome)].some(({ errors }) => errors.some(Boolean))
-  if (harm === 'body' || deadlock !== undefined || throws || orders.length === 0) return undefined
+  const throws = [outcome, ...serial.map((one) => one.outcome)].some(({ errors }) => errors.some(Boolean))
+  if (harm === 'body' || deadlock !== undefined || throws || serial.length === 0) return undefined
+  if (rank in HEADLINES) return HEADLINES[rank]
+  const second = secondCallOf(finding)
+  if (second !== undefined) return `both succeeded; one after the other, the second ${second}`
   const raced = TASKS.map((task) => classOf(outcome, task))
-  const seconds = orders.map(({ order: [, task = ''], outcome: alone }) => ({
-    usual: classOf(alone, task),
-    now: classOf(outcome, task),
-  }))
-  if (!raced.some(isDeclined) && seconds.every(({ usual, now }) => usual !== now)) {
-    const fate = seconds.every(({ usual }) => isDeclined(usual)) ? 'is refused' : 'gets another answer'
-    return `both succeeded; one after the other, the second ${fate}`
-  }
-  if (raced.includes('failure') && seconds.every(({ usual }) => usual !== 'failure'))
-    return 'a request fails with a server error'
+  const failsSerially = serial.some(
+    ({ order: [, task], outcome: alone }) => task && classOf(alone, task) === 'failure',
+  )
+  if (raced.includes('failure') && !failsSerially) return 'a request fails with a server error'
   if (harm === 'status')
     return raced.every((one) => one === 'success')
       ? 'both succeeded, but the rows are as if one had been refused'
       : undefined
-  if (anomaly === 'check-then-insert') return 'both passed the check, and both inserted'
-  return anomaly === 'lost update'
-    ? 'one request overwrites what the other has written'
+  return anomaly === 'check-then-insert'
+    ? 'both passed the check, and both inserted'
     : 'the stored data is wrong'
 }
 
-function classOf({ values }: RunOutcome, task: string): string {
-  const json = values[TASKS.indexOf(task)]
-  return statusClassOf(json?.startsWith('{') ? JSON.parse(json) : undefined).replace(GENERATED, '#')
+/**
+ * Returns the remedies that the trials have confirmed, or else the standard ones.
+ * @param isOfTwoRoutes true if the calls have different routes
+ */
+export function remedyOf(
+  { rank, finding }: Ranked,
+  isOfTwoRoutes: boolean,
+  results: readonly RemedyResult[] = [],
+): string {
+  const advice = finding.advice.map((one): Advice => {
+    if (one.remedy === 'row lock') return { ...one, text: lockTextOf(finding) ?? one.text }
+    if (finding.anomaly !== 'lost update' || !one.isAlternative) return one
+    // An UPDATE that computes its value would still pass the check, and would still write the other columns back.
+    if (rank !== 'lost update')
+      return { ...one, text: 'one UPDATE with the check in its WHERE, going on only if it has changed a row' }
+    return isOfTwoRoutes
+      ? { ...one, text: 'an UPDATE that sets only the columns that this request changes' }
+      : one
+  })
+  return inLanguageOf(finding.steps, recommended(advice, results))
 }
 
-function isDeclined(statusClass: string): boolean {
-  return /^(refusal|failure)$|with an error$/.test(statusClass)
+/** Names the stale read. If it has found no row or counts rows, the last row that the call has read before stands in. */
+function lockTextOf({ steps, responsible }: RaceFinding): string | undefined {
+  const reads = rowAccessesOf(steps, EMPTY_CATALOG).filter(({ kind }) => kind === 'read')
+  const stale = reads.find(({ step }) => step.number === responsible[0])
+  const lockable = reads.findLast(
+    ({ task, step }) =>
+      task === stale?.task &&
+      step.number <= stale.step.number &&
+      step.result?.rowCount !== 0 &&
+      whyNotLockable(step.text) === undefined,
+  )
+  return lockable && rowLockText(reads.filter(({ step }) => step === lockable.step))
 }
 
 /** For each extension of a source file, how its usual libraries spell the SQL of a remedy. */
@@ -48,6 +82,7 @@ const SPELLINGS: Readonly<Record<string, readonly (readonly [sql: string, spelli
   '.py': [
     ['FOR UPDATE', "lock with Django's select_for_update() or SQLAlchemy's with_for_update()"],
     ['computes the new value', "compute with Django's F() or a column expression of SQLAlchemy"],
+    ['sets only the columns', 'with Django, pass update_fields to save()'],
     ['violation', 'catch IntegrityError'],
   ],
   '.rb': [

@@ -1,0 +1,182 @@
+/**
+ * Ranks a race by what was observed: the statuses, the columns that end up wrong, and the values of surplus rows. Pure.
+ *
+ * A note fails no build, so each kind of note needs evidence that nothing is lost. In doubt, a race is not a note.
+ */
+import type { RaceFinding, ReportedStep } from '../../../race/index.ts'
+import { GENERATED, harmOf, type OutcomeChange } from '../../../race/oracle/difference.ts'
+import { byHarm, statusClassOf } from '../../../race/oracle/harm.ts'
+import type { RunOutcome } from '../../../race/oracle/outcome.ts'
+import { missingSerialError } from '../../../race/report/difference-text.ts'
+import { accessesOf, isBookkeeping, type TableAccess } from '../../../sql/accesses.ts'
+import { EMPTY_CATALOG } from '../../../sql/catalog.ts'
+import type { Action } from '../../model.ts'
+import { recordsHarmlessEdit } from './repeated-record.ts'
+import { isTimeDrift } from './timestamps.ts'
+
+const FAILURES = ['passed limit', 'lost update', 'half done', 'wrong rows', 'wrong status'] as const
+const NOTES = [
+  'repeated record',
+  'error beside a delete',
+  'differing timestamp',
+  'repeated delete',
+  'differing body',
+] as const
+const RANKS = [...FAILURES, ...NOTES]
+
+export type Rank = (typeof RANKS)[number]
+
+export interface Ranked {
+  readonly rank: Rank
+  /** The finding without its differing timestamps, unless it has nothing else. */
+  readonly finding: RaceFinding
+}
+
+/** The calls A and B, with the requests that were really sent. */
+export type Calls = readonly Pick<Action, 'name' | 'request'>[]
+
+/** Compares two ranks for sorting, so that the more harmful one comes first. */
+export function byRank(a: Rank, b: Rank): number {
+  return RANKS.indexOf(a) - RANKS.indexOf(b)
+}
+
+export function isNote(rank: Rank): boolean {
+  return NOTES.some((note) => note === rank)
+}
+
+export function ranked(given: RaceFinding, calls: Calls): Ranked {
+  const finding = withoutTimeDrift(given)
+  if (finding.harm === 'body')
+    return { rank: given.harm === 'body' ? 'differing body' : 'differing timestamp', finding: given }
+  return { rank: rankOf(finding, calls), finding }
+}
+
+function rankOf(finding: RaceFinding, calls: Calls): Rank {
+  const { harm, anomaly, deadlock } = finding
+  if (deadlock !== undefined) return harm === 'rows' ? 'wrong rows' : 'wrong status'
+  const second = secondCallOf(finding)
+  if (harm === 'status') {
+    if (isRepeatedDelete(finding, calls)) return 'repeated delete'
+    if (removalOf(finding, calls) !== undefined) return 'error beside a delete'
+    return second === 'is refused' ? 'passed limit' : 'wrong status'
+  }
+  // A form refuses by showing itself again, with status 200.
+  if (second !== undefined) return 'passed limit'
+  if (anomaly === 'lost update' && hasWrongColumn(finding)) return 'lost update'
+  return recordsHarmlessEdit(finding, calls) ? 'repeated record' : 'wrong rows'
+}
+
+/** Says what happens to the second call of each serial order, if both calls have instead succeeded in the race. */
+export function secondCallOf(finding: RaceFinding): 'is refused' | 'gets another answer' | undefined {
+  if (missingSerialError(finding) !== undefined) return 'is refused'
+  const { outcome, serial } = finding
+  const seconds = serial.flatMap(({ order: [, task], outcome: alone }) =>
+    task === undefined ? [] : { usual: classOf(alone, task), now: classOf(outcome, task) },
+  )
+  if (seconds.length === 0 || seconds.some(({ usual, now }) => usual === now || isDeclined(now)))
+    return undefined
+  return seconds.every(({ usual }) => isDeclined(usual)) ? 'is refused' : 'gets another answer'
+}
+
+/** Returns the class of the status with which task A or B has ended. */
+export function classOf({ values, errors }: RunOutcome, task: string): string {
+  const at = 'AB'.indexOf(task)
+  if (errors[at] !== undefined) return 'failure'
+  const json = values[at]
+  return statusClassOf(json?.startsWith('{') ? JSON.parse(json) : undefined).replace(GENERATED, '#')
+}
+
+function isDeclined(statusClass: string): boolean {
+  return /^(refusal|failure)$|with an error$/.test(statusClass)
+}
+
+/** True if a row that the racing statements write ends up with a wrong value, and not only a surplus row elsewhere. */
+export function hasWrongColumn({ difference, steps }: RaceFinding): boolean {
+  const written = steps.flatMap(({ writes }) => writes)
+  return (difference?.changes ?? []).some(
+    (change) =>
+      change.kind === 'row' &&
+      harmOf(change) === 'rows' &&
+      written.includes(change.table.replace(/^.*\./, '')),
+  )
+}
+
+function withoutTimeDrift(finding: RaceFinding): RaceFinding {
+  const { difference, deadlock } = finding
+  if (difference === undefined || deadlock !== undefined) return finding
+  const changes = difference.changes.flatMap((change): OutcomeChange[] => {
+    if (change.kind !== 'row') return [change]
+    const columns = change.columns.filter(
+      ({ column, is, instead }) => !isTimeDrift(is, instead, isBookkeeping(column)),
+    )
+    return columns.length === 0 ? [] : [{ ...change, columns }]
+  })
+  const [harm = 'body'] = changes.map(harmOf).sort(byHarm)
+  // The explorer may have seen a harm that no change shows, such as a transaction that stays open.
+  const isSame = harm === difference.harm
+  return { ...finding, harm: isSame ? finding.harm : harm, difference: { ...difference, changes, harm } }
+}
+
+/** The SQL cannot tell these from the use of a one-time code, which must succeed only once. */
+const REMOVAL = /^DELETE |(\b|_)(delete|destroy|(log|sign)[-_]?out|log[-_]?off)(\b|_)/i
+/** These also name a withdrawal or an approval, so they count only if a row is deleted. */
+const AMBIGUOUS = /(\b|_)(remove|sign[-_]?off|unsubscribe|unfollow)(\b|_)/i
+
+function isRemoval({ name }: Calls[number], steps: readonly ReportedStep[]): boolean {
+  const words = name.replace(/([a-z])([A-Z])/g, '$1 $2')
+  const deletes = ({ result }: ReportedStep) => result?.command === 'DELETE' && result.rowCount
+  return REMOVAL.test(words) || (AMBIGUOUS.test(words) && steps.some(deletes))
+}
+
+/** True if two deletes or sign-outs both report success. */
+function isRepeatedDelete({ difference, steps }: RaceFinding, calls: Calls): boolean {
+  const isSuccess = (change: OutcomeChange) =>
+    change.kind === 'result' && !change.fields.some(({ path, is }) => path === 'status' && Number(is) >= 400)
+  return calls.every((call) => isRemoval(call, steps)) && difference?.changes.every(isSuccess) === true
+}
+
+/** The violations of a foreign key and of NOT NULL. */
+const LOST_PARENT = /^2350[23]/
+
+/**
+ * Returns the rival's write, if a call only fails because a row that it has read is deleted. A rival that replaces
+ * the row, as the rotation of a token does, is not a delete.
+ */
+export function removalOf(
+  finding: RaceFinding,
+  calls: Calls,
+): { readonly task: string; readonly table: string } | undefined {
+  const { steps } = finding
+  const [victim] = failedTasksOf(finding)
+  const own = steps.filter(({ task }) => task === victim)
+  if (victim === undefined || own.some(({ error }) => error !== undefined && !LOST_PARENT.test(error)))
+    return undefined
+  const task = victim === 'A' ? 'B' : 'A'
+  const theirs = steps.filter((step) => step.task === task && step.result?.rowCount !== 0)
+  const accessesIn = (some: readonly ReportedStep[]): TableAccess[] =>
+    some.flatMap((step) => accessesOf(step, EMPTY_CATALOG))
+  const isSoft = isRemoval(calls['AB'.indexOf(task)] as Calls[number], steps)
+  const removed = theirs.flatMap((step) =>
+    accessesIn([step]).filter(
+      ({ kind, table }) =>
+        (kind === 'delete' || (kind === 'update' && isSoft)) &&
+        accessesIn(own.filter(({ number }) => number < step.number)).some((one) => one.table === table),
+    ),
+  )
+  const isReplaced = accessesIn(theirs).some(
+    ({ kind, table }) => kind === 'insert' && removed.some((one) => one.table === table),
+  )
+  // The children of a row are deleted first.
+  const table = removed.at(-1)?.table
+  return table === undefined || isReplaced ? undefined : { task, table }
+}
+
+export function failedTasksOf({ difference }: RaceFinding): string[] {
+  return (difference?.changes ?? []).flatMap((change) =>
+    change.kind === 'result' &&
+    (change.error !== undefined ||
+      change.fields.some(({ path, is }) => path === 'status' && Number(is) >= 500))
+      ? change.task
+      : [],
+  )
+}

@@ -1,0 +1,71 @@
+/**
+ * Recognizes a second row of history for one edit. Pure.
+ *
+ * A doubled payment also follows an update that is harmless to repeat. So the surplus row must hold the edited text,
+ * and nothing that the edit does not explain. An amount, an address or a change of state counts as a real effect.
+ */
+import { unescape as decoded } from 'node:querystring'
+import type { RaceFinding } from '../../../race/index.ts'
+import { harmOf } from '../../../race/oracle/difference.ts'
+import { accessesOf } from '../../../sql/accesses.ts'
+import { EMPTY_CATALOG } from '../../../sql/catalog.ts'
+import type { Action } from '../../model.ts'
+import { offsetMsOf } from './timestamps.ts'
+
+const KEY = /(^|_)(id|pk|uuid)$|Id$/
+const STATE = /status|state|stage|phase/i
+/** Matches the label that a history gives to an edit. */
+const EDIT = /updat|edit|chang|renam|modif/i
+
+export function recordsHarmlessEdit(
+  { difference, steps }: RaceFinding,
+  calls: readonly Pick<Action, 'request'>[],
+): boolean {
+  const sent = calls.map(({ request }) => decoded(`${request?.url} ${request?.body}`.replaceAll('+', ' ')))
+  const updates = steps
+    .flatMap((step) => accessesOf(step, EMPTY_CATALOG))
+    .filter(({ kind }) => kind === 'update')
+  const edits = updates.flatMap(({ assigned }) =>
+    [...assigned].filter(
+      ([, value]) => isText(value) && sent.every((text) => text.includes(value.replaceAll('+', ' '))),
+    ),
+  )
+  if (
+    edits.length === 0 ||
+    updates.some(({ computes }) => computes) ||
+    edits.some(([column]) => STATE.test(column))
+  )
+    return false
+  const rowsRead = steps.flatMap(({ result }) => (result?.rows ?? []) as Record<string, unknown>[])
+  const texts = edits
+    .flatMap(([column, value]) => [value, ...rowsRead.map((row) => row[column])])
+    .filter(isText)
+  const labels = [...edits.map(([column]) => column), ...updates.map(({ table }) => table)]
+  const isExplained = ([name, value]: Leaf): boolean => {
+    if (value === null || typeof value === 'boolean' || KEY.test(name) || offsetMsOf(value) !== undefined)
+      return true
+    if (!isText(value)) return value === ''
+    const rest = texts.reduce((text, known) => text.replaceAll(known, ''), value)
+    return rest === '' || labels.includes(rest.toLowerCase()) || (EDIT.test(rest) && !/\d/.test(rest))
+  }
+  return (difference?.changes ?? []).every((change) => {
+    if (change.kind !== 'surplus row') return harmOf(change) === 'body'
+    const leaves = leavesOf('', change.values)
+    return (
+      leaves.every(isExplained) &&
+      leaves.some(([, value]) => isText(value) && texts.some((text) => value.includes(text)))
+    )
+  })
+}
+
+type Leaf = readonly [name: string, value: unknown]
+
+function leavesOf(name: string, value: unknown): Leaf[] {
+  if (typeof value !== 'object' || value === null) return [[name, value]]
+  return Object.entries(value).flatMap(([inner, item]) => leavesOf(Array.isArray(value) ? name : inner, item))
+}
+
+/** False for a number, which drivers often send as text. */
+function isText(value: unknown): value is string {
+  return typeof value === 'string' && /\p{L}/u.test(value) && !/^(true|false|t|f)$/.test(value)
+}
