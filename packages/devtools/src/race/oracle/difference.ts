@@ -119,13 +119,27 @@ export function signatureOf({ changes, harm }: Difference): string {
   const texts = worst.map((change) => {
     // No serial order has a surplus row, so none has shown which of its values vary.
     if (change.kind === 'surplus row') return `${change.kind} of ${change.table}`
-    const text = JSON.stringify(change.kind === 'result' ? resultEvidence(change, harm) : change)
+    const text = JSON.stringify(change.kind === 'result' ? resultEvidence(change, harm) : rowEvidence(change))
     // The distance to a fixed time changes from one replay to the next.
     return text
       .replace(GENERATED, '#')
       .replace(change.kind === 'row' ? /<now [^<>]* s>/g : /<now[^<>]*>/g, '<time>')
   })
   return texts.sort().join('\n')
+}
+
+/** Matches a word that may be random, such as the suffix of a slug. */
+const RANDOM_WORD = /\b((?=\w*\d)\w{6,}|[a-f]{6,})\b/g
+
+/** A path that only a race takes may add a random word to a text. No serial order has shown that it varies. */
+function rowEvidence(change: Exclude<OutcomeChange, ResultChange>): unknown {
+  if (change.kind !== 'row') return change
+  const isText = (value: unknown): value is string =>
+    typeof value === 'string' && !/^[\d\s.:+TZ-]*$|^[#<]/.test(value)
+  const columns = change.columns.map((one) =>
+    isText(one.is) ? { ...one, is: one.is.replace(RANDOM_WORD, '…') } : one,
+  )
+  return { ...change, columns }
 }
 
 function resultEvidence({ task, fields, error, insteadError }: ResultChange, harm: Harm): unknown {
