@@ -13,7 +13,11 @@ const APPLICATIONS = [
   { name: 'shop', script: '../../examples/shop/shop.test.mjs', planted: 3, secondsMax: 10, runsMax: 300 },
   { name: 'generated', script: './generated.mjs', planted: 10, secondsMax: BUDGET_SECONDS, runsMax: 300 },
   { name: 'middleware', script: './middleware.mjs', planted: 5, secondsMax: BUDGET_SECONDS, runsMax: 2_000 },
+  { name: 'routes50', script: './large.mjs', args: ['50'], planted: 5, secondsMax: 150, runsMax: 1_000 },
+  { name: 'routes100', script: './large.mjs', args: ['100'], planted: 10, secondsMax: 300, runsMax: 2_000 },
 ]
+/** Twice the routes make four times the pairs. The runs must only double, roughly. */
+const GROWTH_MAX = 2.5
 
 /**
  * Measures a complete run of `holdfast hunt`, including recording requests and trying remedies. Reports the
@@ -24,14 +28,15 @@ export const bench: Bench = {
     const samples: Sample[] = []
     const chosen = APPLICATIONS.filter(({ name }) => name.includes(only ?? ''))
     for (let round = 0; round < rounds; round += 1) {
-      for (const { name: system, script, planted } of chosen) {
+      for (const { name: system, script, args = [], planted } of chosen) {
         await withDatabase(serverUrl, async (url) => {
           const beganMs = performance.now()
-          const { races, runs } = await hunt(script, url)
+          const { races, runs } = await hunt(script, args, url)
           const seconds = (performance.now() - beganMs) / 1_000
           // Any route can show the race of the middleware.
+          // A safe route may be the rival that a racy one overwrites.
           const wrong = races.filter(
-            ({ id, pair }) => /GET|safe|hide/.test(pair.join()) && !id.startsWith('countvisit'),
+            ({ id, pair }) => /GET|safe|hide/.test(pair.join()) && !/^(countvisit|racy)/.test(id),
           ).length
           samples.push(
             { metric: 'duration', system, unit: 's', value: seconds },
@@ -48,15 +53,25 @@ export const bench: Bench = {
       median(
         samples.filter((one) => one.metric === metric && one.system === system).map(({ value }) => value),
       )
+    const [half, whole] = ['routes50', 'routes100'].map(
+      (name) => chosen.some((one) => one.name === name) && of('runs of the search', name),
+    )
+    const growth = half && whole ? [atMost('hunt.growthOfRuns', whole / half, GROWTH_MAX)] : []
     return {
       bench: 'hunt',
       rows: toRows(samples),
-      targets: chosen.flatMap(({ name, secondsMax, runsMax }) => [
-        atMost(`hunt.${name}.seconds`, of('duration', name), secondsMax),
-        atMost(`hunt.${name}.runs`, of('runs of the search', name) + of('runs for remedies', name), runsMax),
-        atLeast(`hunt.${name}.foundPercent`, of('found', name), 100),
-        atMost(`hunt.${name}.falseAlarms`, of('false alarms', name), 0),
-      ]),
+      targets: growth.concat(
+        chosen.flatMap(({ name, secondsMax, runsMax }) => [
+          atMost(`hunt.${name}.seconds`, of('duration', name), secondsMax),
+          atMost(
+            `hunt.${name}.runs`,
+            of('runs of the search', name) + of('runs for remedies', name),
+            runsMax,
+          ),
+          atLeast(`hunt.${name}.foundPercent`, of('found', name), 100),
+          atMost(`hunt.${name}.falseAlarms`, of('false alarms', name), 0),
+        ]),
+      ),
     }
   },
 }
@@ -66,7 +81,7 @@ interface Hunted {
   readonly runs: Readonly<Record<'firstPass' | 'deeper' | 'remedies', number>>
 }
 
-async function hunt(script: string, url: string): Promise<Hunted> {
+async function hunt(script: string, args: readonly string[], url: string): Promise<Hunted> {
   const pathOf = (file: string): string => fileURLToPath(new URL(file, import.meta.url))
   const cwd = mkdtempSync(join(tmpdir(), 'holdfast-bench-'))
   const options = ['--json', '--store', url]
@@ -80,6 +95,7 @@ async function hunt(script: string, url: string): Promise<Hunted> {
         '--',
         process.execPath,
         pathOf(script),
+        ...args,
       ],
       { cwd },
     )
