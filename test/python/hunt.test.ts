@@ -78,9 +78,9 @@ it('runs the tests again for each batch of images, and tries remedies on forks',
   writeFileSync(folder.file('conftest.py'), ONE_IMAGE)
   const pytest = ['python', '-m', 'pytest', 'flask_forks.py', '-k', 'not thread']
   const { out, err, all } = await run(['hunt', '--json', '--', ...pytest], env)
-  // Three runs for the first pass. The last also serves its remedies, and the other remedies need two more.
-  expect(err.match(/to fork at 1 call/g), all).toHaveLength(5)
-  const remedy = expect.stringContaining('FOR UPDATE in the transaction that writes')
+  // Each run also serves the remedies of its race.
+  expect(err.match(/to fork at 1 call/g), all).toHaveLength(3)
+  const remedy = expect.stringContaining('FOR UPDATE, in one transaction with the writes that follow')
   expect(JSON.parse(out).races, all).toMatchObject([{ remedy }, { remedy }, { remedy }])
 })
 

@@ -26,7 +26,8 @@ function call(url: string, texts: readonly string[], { row = 1, cookie = 'ada' }
   }
 }
 
-const predict = (calls: readonly RecordedCall[]) => conflictsOf(calls, new ConflictNames(calls))
+const predict = (calls: readonly RecordedCall[]) => conflictsOf(calls, new ConflictNames(calls), true)
+const byDefault = (calls: readonly RecordedCall[]) => conflictsOf(calls, new ConflictNames(calls))
 const pairsIn = (calls: readonly RecordedCall[]) => predict(calls).map(({ pair }) => pair.join(' × '))
 
 const READ = 'select n from t where id = $1'
@@ -119,12 +120,28 @@ it.each([undefined, () => 7])('has the same conflicts for a middleware in 5 rout
   expect(predict(routes(5, lineOf))).toHaveLength(2)
 })
 
-it('searches a shared lookup once for each write that may need the deleted row', () => {
-  const writers = ['a', 'b', 'c', 'd'].map((table) =>
-    call(`/${table}`, [READ, 'select from tag', `insert into ${table} (t_id) values ($1)`]),
-  )
-  const interrupted = predict([...writers, call('/delete', ['delete from t where id = $1'])])
-  expect(interrupted.map(({ pair }) => pair[0]).sort()).toEqual(writers.map(({ name }) => name))
+it('gives each route that can overwrite the others a few rivals by default', () => {
+  const calls = Array.from({ length: 30 }, (_, row) => call(`/route${row}`, [READ, WRITE], { row }))
+  expect(byDefault(calls)).toHaveLength(30 * (1 + 3))
+})
+
+it.each([
+  [true, "update t set name = 'new', title = 'old' where id = $1"],
+  [true, `update t set title = '{"theme": "dark"}' where id = $1`],
+  [
+    true,
+    "insert into t (id, title) values ($1, 'old') on conflict (id) do update set title = excluded.title",
+  ],
+  [false, "update t set name = 'new' where id = $1"],
+  [false, "update t set title = 'mine' where id = $1"],
+  [false, "update t set title = title || '!' where id = $1"],
+])('lets two routes meet by default (%s) if one sends: %s', (expected, write) => {
+  const table = { columns: ['id', 'name', 'title'], types: [], rows: [['1', 'ada', 'old']] }
+  const calls = [
+    call('/save', ['select * from t where id = $1', write]),
+    call('/title', ["update t set title = 'theirs' where id = $1"]),
+  ].map((one) => ({ ...one, state: { tables: { 'public.t': table }, sequences: {} } }))
+  expect(byDefault(calls).some(({ pair: [a, b] }) => a !== b)).toBe(expected)
 })
 
 it('searches each route that sends a common statement from its own line', () => {

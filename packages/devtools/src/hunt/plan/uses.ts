@@ -99,8 +99,11 @@ function isGenerated(id: string | undefined, earlier: readonly StepAccess[], cal
   )
 }
 
-function isStored(id: string, { state }: Call): boolean {
-  return Object.values(state?.tables ?? {}).some(({ rows }) => rows.some((row) => row.includes(id)))
+/** True if any row has this key before the call. */
+export function isStored(key: string, { state }: Pick<Call, 'state'>): boolean {
+  const isKey = (value: string | null) =>
+    value !== null && value.length >= key.length && comparable(value) === comparable(key)
+  return Object.values(state?.tables ?? {}).some(({ rows }) => rows.some((row) => row.some(isKey)))
 }
 
 /** True if the request has this value in its path, its query, a header or its body. */

@@ -120,15 +120,15 @@ export function rowLockText(reads: readonly RowAccess[]): string {
   const locking = reads.filter(
     ({ step, table }) => step.result?.rowCount !== 0 && !outerJoinedTables(step.text).includes(table),
   )
-  const named = locking.length > 0 ? locking : reads
-  const places = stepsOf(named).map((step) => {
-    const tables = [...new Set(named.flatMap((read) => (read.step === step ? read.table : [])))].join(', ')
+  const tablesAt = new Map<string, Set<string>>()
+  for (const { step, table } of locking.length > 0 ? locking : reads) {
     const { location } = step as Partial<ReportedStep>
-    return location === undefined
-      ? `on ${tables}`
-      : `on ${tables} at ${relative(process.cwd(), location.file)}:${location.line}`
-  })
-  return `a row lock ${[...new Set(places)].join(' and ')} (SELECT … FOR UPDATE, in one transaction with the writes that follow)`
+    const line =
+      location === undefined ? '' : ` at ${relative(process.cwd(), location.file)}:${location.line}`
+    tablesAt.set(line, (tablesAt.get(line) ?? new Set<string>()).add(table))
+  }
+  const places = [...tablesAt].map(([line, tables]) => `on ${[...tables].join(', ')}${line}`)
+  return `a row lock ${places.join(' and ')} (SELECT … FOR UPDATE, in one transaction with the writes that follow)`
 }
 
 function lockTrial(reads: readonly RowAccess[], facts: readonly TransactionUsage[]): Trial {
@@ -234,7 +234,7 @@ function uniqueConstraint({ responsible }: Accesses): Proposal {
       remedy,
       reason: `"${whereOf(read)}" at step ${read.step.number} does not compare columns with values`,
     }
-  return { remedy, trials: [uniqueTrial({ ...key, table }, 'answer as if the check had found the row')] }
+  return { remedy, trials: [uniqueTrial({ ...key, table }, 'repeat the check')] }
 }
 
 /** @param handling what to do after a violation, which would otherwise be a server error */

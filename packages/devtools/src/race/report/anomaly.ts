@@ -107,7 +107,7 @@ function diagnosisOf(
 const REFUSALS: Readonly<Record<string, readonly [RaceAnomaly, string]>> = {
   23505: [
     'check-then-insert',
-    'INSERT … ON CONFLICT, or catch the unique violation and answer as for a duplicate',
+    'catch the unique violation (or use INSERT … ON CONFLICT) and repeat the check',
   ],
   23503: ['error', 'catch the foreign key violation, and answer as if the row had never existed'],
   40001: ['error', 'retry the transaction on 40001'],

@@ -28,6 +28,7 @@ it('finds the races of the example shop, remembers them, and finds none after th
   expect(JSON.parse(first.out)).toEqual({
     requests: 6,
     conflicts: expect.any(Number),
+    pairsLeftOut: expect.any(Number),
     runs: expect.objectContaining({ remedies: 0 }),
     suspects: expect.any(Array),
     notSearched: [],

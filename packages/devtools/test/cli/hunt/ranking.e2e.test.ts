@@ -69,6 +69,19 @@ it.each([
   expect(JSON.stringify(result.notes)).not.toMatch(/overwrites|lost update/)
 })
 
+it('only notes that one rename succeeds twice', async () => {
+  const result = await hunted(
+    MEMBER,
+    {
+      'PUT /members/old': `const [member] = await q('select * from member where name = $1', [request.url.split('/')[2]])
+        if (member === undefined) return [404]
+        await q('update member set name = $2 where id = $1', [member.id, body.name])`,
+    },
+    `${RESET}; await send('PUT /members/old', { name: 'new' })`,
+  )
+  expect(result, result.all).toMatchObject({ code: 0, notes: [{ rank: 'repeated rename' }] })
+})
+
 it('fails if an extension of a subscription is lost, although only a timestamp differs', async () => {
   const { races, all } = await hunted(
     MEMBER,
@@ -113,6 +126,20 @@ it('confirms a surplus row with random values, in a table that each serial order
     await send('POST /refresh', { code: 'first' })`,
   )
   expect(races, all).toMatchObject([{ rank: 'passed limit' }])
+})
+
+it('confirms a wrong column with a random suffix, which no serial order adds', async () => {
+  const { races, all } = await hunted(
+    MEMBER,
+    {
+      'PUT /member': `const [{ name }] = await q('select name from member where id = 1')
+        if (name !== 'old') return
+        const isTaken = (await q("select from member where name = 'new'")).length > 0
+        await q('update member set name = $1 where id = 1', [isTaken ? 'new-' + crypto.randomUUID().slice(0, 8) : 'new'])`,
+    },
+    `${RESET}; await send('PUT /member')`,
+  )
+  expect(races, all).toMatchObject([{ difference: expect.stringContaining("instead of 'new'") }])
 })
 
 it('names the row to lock, and says how to handle the violation of a unique constraint', async () => {

@@ -22,14 +22,15 @@ const eachOnNewPost = `for (const route of Object.keys(routes)) {
 
 interface Report {
   readonly races: readonly HuntFinding[]
+  readonly notes: readonly HuntFinding[]
   readonly runs: RunCounts
   readonly suspects: readonly unknown[]
   readonly notSearched: readonly unknown[]
 }
 
-async function hunted(schema: string, routes: Record<string, string>, client: string) {
+async function hunted(schema: string, routes: Record<string, string>, client: string, options = '') {
   const { hunt } = await application(schema, { routes, client })
-  const { out, ...result } = await hunt('--json --no-remedies')
+  const { out, ...result } = await hunt(`${options}--json --no-remedies`)
   return { ...result, ...(JSON.parse(out) as Report) }
 }
 
@@ -68,26 +69,28 @@ it('finds the race of a route that the tests have only seen refused', async () =
   expect(races, all).toMatchObject([{ pair: ['POST /ship', 'POST /cancel'], harm: 'rows' }])
 })
 
-it('reports the routes that fail if a row is renamed between two reads as one finding', async () => {
+it('reports the routes that fail if a row is deleted between two reads as one note', async () => {
   const reader = (column: string) =>
     withPost(
       `return [200, (await q('select ${column} from post where title = $1', [post.title]))[0].${column}]`,
     )
-  const { races, all } = await hunted(
+  const { races, notes, all } = await hunted(
     POSTS,
     {
       'GET /likes': reader('likes'),
       'GET /state': reader('is_hidden'),
       'GET /id': reader('id'),
-      'POST /rename': `await q("update post set title = 'new' where id = 1")`,
+      'POST /purge': `await q('delete from post where id = 1')`,
     },
     eachOnNewPost,
+    '--all-pairs ',
   )
-  expect(races, all).toMatchObject([{ id: expect.stringMatching(/^post-rename-/), harm: 'status' }])
-  expect(races.flatMap(({ pair, otherRoutes }) => [...pair, ...otherRoutes])).toHaveLength(4)
+  expect(races, all).toEqual([])
+  expect(notes).toMatchObject([{ id: expect.stringMatching(/^post-purge-/), rank: 'error beside a delete' }])
+  expect(notes.flatMap(({ pair, otherRoutes }) => [...pair, ...otherRoutes])).toHaveLength(4)
 })
 
-it('reports one stale write once, with an id for each column that it loses', async () => {
+it('reports one stale write once, whichever columns it loses', async () => {
   const { races, all } = await hunted(
     POSTS,
     {
@@ -100,7 +103,7 @@ it('reports one stale write once, with an id for each column that it loses', asy
     eachOnNewPost,
   )
   expect(races, all).toMatchObject([
-    { otherRoutes: [expect.any(String)], otherIds: [expect.stringMatching(/^post-save-/)] },
+    { otherRoutes: [expect.any(String)], id: expect.stringMatching(/^post-save-/) },
   ])
 })
 
@@ -130,6 +133,7 @@ it('confirms a deleted row that comes back with a new timestamp', async () => {
       ),
     },
     eachOnNewPost,
+    '--all-pairs ',
   )
   expect(races, all).toMatchObject([{ difference: expect.stringContaining('post: 1 row too many') }])
 })
@@ -148,6 +152,7 @@ it('interrupts both calls to reach a race in the fallback after a failed insert'
         })`,
     },
     `await q('delete from member'); await send('POST /invite'); await send('POST /rename')`,
+    '--all-pairs ',
   )
   expect(races, all).toMatchObject([{ difference: expect.stringContaining('last is null') }])
 })

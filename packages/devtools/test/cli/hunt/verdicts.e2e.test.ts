@@ -36,7 +36,7 @@ it('passes if only bodies and random tokens differ', async () => {
         for (const route of Object.keys(routes)) await send(route)`,
     },
   )
-  const { code, out, all } = await hunt('--json')
+  const { code, out, all } = await hunt('--json --all-pairs')
   expect(code, all).toBe(0)
   expect(lines(JSON.parse(out).notes)).toEqual([
     expect.stringMatching(/ \/tasks: result of [AB]: body\.(total|page\.length) is \d instead of \d$/),

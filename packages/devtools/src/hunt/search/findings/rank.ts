@@ -3,6 +3,7 @@
  *
  * A note fails no build, so each kind of note needs evidence that nothing is lost. In doubt, a race is not a note.
  */
+import { unescape as decoded } from 'node:querystring'
 import type { RaceFinding, ReportedStep } from '../../../race/index.ts'
 import { GENERATED, harmOf, type OutcomeChange } from '../../../race/oracle/difference.ts'
 import { byHarm, statusClassOf } from '../../../race/oracle/harm.ts'
@@ -10,8 +11,10 @@ import type { RunOutcome } from '../../../race/oracle/outcome.ts'
 import { missingSerialError } from '../../../race/report/difference-text.ts'
 import { accessesOf, isBookkeeping, type TableAccess } from '../../../sql/accesses.ts'
 import { EMPTY_CATALOG } from '../../../sql/catalog.ts'
+import { keyText } from '../../../sql/conditions.ts'
 import type { Action } from '../../model.ts'
-import { recordsHarmlessEdit } from './repeated-record.ts'
+import { segmentsOf } from '../../protocols/requests.ts'
+import { isSentBy, recordsHarmlessEdit } from './repeated-record.ts'
 import { isTimeDrift } from './timestamps.ts'
 
 const FAILURES = ['passed limit', 'lost update', 'half done', 'wrong rows', 'wrong status'] as const
@@ -20,6 +23,7 @@ const NOTES = [
   'error beside a delete',
   'differing timestamp',
   'repeated delete',
+  'repeated rename',
   'differing body',
 ] as const
 const RANKS = [...FAILURES, ...NOTES]
@@ -57,6 +61,7 @@ function rankOf(finding: RaceFinding, calls: Calls): Rank {
   const second = secondCallOf(finding)
   if (harm === 'status') {
     if (isRepeatedDelete(finding, calls)) return 'repeated delete'
+    if (second !== undefined && isRepeatedRename(finding, calls)) return 'repeated rename'
     if (removalOf(finding, calls) !== undefined) return 'error beside a delete'
     return second === 'is refused' ? 'passed limit' : 'wrong status'
   }
@@ -135,6 +140,31 @@ function isRepeatedDelete({ difference, steps }: RaceFinding, calls: Calls): boo
   return calls.every((call) => isRemoval(call, steps)) && difference?.changes.every(isSuccess) === true
 }
 
+/** True if an edit changes the name by which its path addresses the row. The second would just not find that path. */
+function isRepeatedRename({ steps }: RaceFinding, calls: Calls): boolean {
+  return calls.every(({ request }, at) => {
+    const accesses = accessesIn(steps.filter(({ task }) => task === 'AB'[at]))
+    const path = segmentsOf(decoded(request?.url ?? '')).map(keyText)
+    const renames = ({ table, assigned }: TableAccess) =>
+      [...assigned].some(
+        ([column, value]) =>
+          isSentBy(request, value) &&
+          accesses.some(
+            (read) =>
+              read.table === table &&
+              read.keys.has(column) &&
+              path.includes(read.keys.get(column)) &&
+              read.keys.get(column) !== keyText(value),
+          ),
+      )
+    return accesses.some(renames)
+  })
+}
+
+function accessesIn(steps: readonly ReportedStep[]): TableAccess[] {
+  return steps.flatMap((step) => accessesOf(step, EMPTY_CATALOG))
+}
+
 /** The violations of a foreign key and of NOT NULL. */
 const LOST_PARENT = /^2350[23]/
 
@@ -153,8 +183,6 @@ export function removalOf(
     return undefined
   const task = victim === 'A' ? 'B' : 'A'
   const theirs = steps.filter((step) => step.task === task && step.result?.rowCount !== 0)
-  const accessesIn = (some: readonly ReportedStep[]): TableAccess[] =>
-    some.flatMap((step) => accessesOf(step, EMPTY_CATALOG))
   const isSoft = isRemoval(calls['AB'.indexOf(task)] as Calls[number], steps)
   const removed = theirs.flatMap((step) =>
     accessesIn([step]).filter(

@@ -9,7 +9,7 @@ import type { RaceFinding } from '../../../race/index.ts'
 import { harmOf } from '../../../race/oracle/difference.ts'
 import { accessesOf } from '../../../sql/accesses.ts'
 import { EMPTY_CATALOG } from '../../../sql/catalog.ts'
-import type { Action } from '../../model.ts'
+import type { Action, HttpRequest } from '../../model.ts'
 import { offsetMsOf } from './timestamps.ts'
 
 const KEY = /(^|_)(id|pk|uuid)$|Id$/
@@ -21,14 +21,11 @@ export function recordsHarmlessEdit(
   { difference, steps }: RaceFinding,
   calls: readonly Pick<Action, 'request'>[],
 ): boolean {
-  const sent = calls.map(({ request }) => decoded(`${request?.url} ${request?.body}`.replaceAll('+', ' ')))
   const updates = steps
     .flatMap((step) => accessesOf(step, EMPTY_CATALOG))
     .filter(({ kind }) => kind === 'update')
   const edits = updates.flatMap(({ assigned }) =>
-    [...assigned].filter(
-      ([, value]) => isText(value) && sent.every((text) => text.includes(value.replaceAll('+', ' '))),
-    ),
+    [...assigned].filter(([, value]) => calls.every(({ request }) => isSentBy(request, value))),
   )
   if (
     edits.length === 0 ||
@@ -56,6 +53,12 @@ export function recordsHarmlessEdit(
       leaves.some(([, value]) => isText(value) && texts.some((text) => value.includes(text)))
     )
   })
+}
+
+/** True if this is a text from the request, which may be a form. */
+export function isSentBy(request: HttpRequest | undefined, value: unknown): boolean {
+  const plain = (text: string) => text.replaceAll('+', ' ')
+  return isText(value) && plain(decoded(`${request?.url} ${request?.body}`)).includes(plain(value))
 }
 
 type Leaf = readonly [name: string, value: unknown]

@@ -15,6 +15,7 @@ const HEADLINES: Partial<Record<Rank, string>> = {
   'repeated record': 'one edit is recorded twice',
   'error beside a delete': 'a request fails because the other has deleted its row',
   'differing timestamp': 'only a timestamp differs',
+  'repeated rename': 'one rename succeeds twice',
   'repeated delete': 'two deletes both succeed',
 }
 
