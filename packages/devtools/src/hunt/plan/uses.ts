@@ -8,6 +8,7 @@ import { EMPTY_CATALOG } from '../../sql/catalog.ts'
 import { keyText } from '../../sql/conditions.ts'
 import { bareName, type DatabaseState, type TableState } from '../database-state.ts'
 import { digest, KEY_LENGTH_MAX, type RecordedCall } from '../model.ts'
+import { versionTablesOf } from './version-tables.ts'
 
 export type Row = Readonly<Record<string, string | null | undefined>>
 
@@ -47,7 +48,11 @@ export function usesOf(call: Call): Use[] {
 function analyzed(call: Call): Use[] {
   const { statements, state } = call
   const catalog = state?.catalog ?? EMPTY_CATALOG
-  return stepAccessesOf(withTestTransactionsAsReal(statements), catalog).map((access, index, all) => {
+  const versions = versionTablesOf(state ?? { tables: {} })
+  const accesses = stepAccessesOf(withTestTransactionsAsReal(statements), catalog).filter(
+    ({ table }) => !versions.has(table),
+  )
+  return accesses.map((access, index, all) => {
     const { table, kind, counts, at } = access
     const primaryKey = catalog.primaryKeys.find((one) => one.table === table)?.column ?? 'id'
     const keys = new Map(access.keys)

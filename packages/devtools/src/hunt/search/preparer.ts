@@ -3,10 +3,18 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Interception } from '../../race/postgres/enqueue-query.ts'
 import { wallClock } from '../../race/scheduler/real-time.ts'
 import { CACHE_MS } from '../../race/search/schedule-runner.ts'
-import { type DatabaseState, type TableCache, writeDatabaseState } from '../database-state.ts'
+import { readSqlCatalog } from '../../sql/catalog.ts'
+import {
+  bareName,
+  type DatabaseState,
+  readDatabaseState,
+  type TableCache,
+  writeDatabaseState,
+} from '../database-state.ts'
 import { type Action, type CrashScenario, digest, type HuntScenario } from '../model.ts'
 import { imageAfter } from '../plan/images.ts'
 import { inOwnTest } from '../plan/own-test.ts'
+import { versionTablesOf } from '../plan/version-tables.ts'
 import type { Response } from '../protocols/send.ts'
 import { connectTo, storeOf } from '../proxy/upstream.ts'
 import { issuedBy, withRenewedCredentials } from '../record/credentials.ts'
@@ -55,6 +63,7 @@ export class Preparer {
   readonly #cache: TableCache = new Map()
   /** Loads the rows. It ends when the clone is dropped. */
   #client: ReturnType<typeof connectTo> | undefined
+  #versions: Promise<ReadonlySet<string>> | undefined
   /** The places that vary by chance, for each pair of actions. */
   readonly #unstable = new Map<string, Set<string>>()
   /** For each pair of actions that may need one process, the server that runs B. */
@@ -88,6 +97,14 @@ export class Preparer {
       name,
       request: (image && server.requestOf?.(image, isMoved ? actions[0].image : undefined)) || request,
     }))
+  }
+
+  /** Says which of these tables only keep versions, and so are not compared. */
+  async versionRemarks(tables: ReadonlySet<string>): Promise<string[]> {
+    const names = [...(await this.#versionTables())].sort()
+    return names.some((name) => tables.has(name))
+      ? [`the versions of rows in ${names.join(', ')} were not compared`]
+      : []
   }
 
   /** Returns the places that the runs of these actions do not compare. The caller may add some. */
@@ -146,6 +163,7 @@ export class Preparer {
       tasks['AB'.charAt(at)] = async () => withoutPlaces(await perform(), RESPONSE, unstable)
     }
     await this.#load(state)
+    const versions = await this.#versionTables()
     return {
       state,
       writes: () => servers.map(({ copy }) => copy.writes),
@@ -156,7 +174,8 @@ export class Preparer {
         aheadMs = clock()
         return aheadMs
       },
-      compared: ({ t, r }) => (unstable.has(t) ? [] : { t, r: withoutPlaces(plainRow(r), t, unstable) }),
+      compared: ({ t, r }) =>
+        unstable.has(t) || versions.has(bareName(t)) ? [] : { t, r: withoutPlaces(plainRow(r), t, unstable) },
       rejectsServerErrors: true,
       // Each fork starts from the memory of its image.
       isSteady: first.image !== undefined && !this.#application.hasOutside,
@@ -254,6 +273,22 @@ export class Preparer {
     }
   }
 
+  /** Reads the schema itself, because a race file has only some tables, and no catalog. */
+  #versionTables(): Promise<ReadonlySet<string>> {
+    this.#versions ??= this.#connected().then(async (client) =>
+      versionTablesOf({
+        ...(await readDatabaseState(client, this.#cache)),
+        catalog: await readSqlCatalog(client),
+      }),
+    )
+    return this.#versions
+  }
+
+  #connected(): ReturnType<typeof connectTo> {
+    this.#client ??= connectTo(this.#application.database)
+    return this.#client
+  }
+
   async #drain(): Promise<void> {
     const [a, b] = this.#application.servers
     for (const server of [a, b, a.guest]) await server?.copy.drain()
@@ -261,8 +296,7 @@ export class Preparer {
 
   async #load(state: DatabaseState): Promise<void> {
     await this.#drain()
-    this.#client ??= connectTo(this.#application.database)
-    await writeDatabaseState(await this.#client, state, this.#cache)
+    await writeDatabaseState(await this.#connected(), state, this.#cache)
   }
 }
 

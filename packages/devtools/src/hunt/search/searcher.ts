@@ -204,6 +204,7 @@ export class Searcher {
       tables: [...new Set([...used, ...this.#cachedTables])],
       ignored: [
         ...ignoredRemarks([...this.#preparer.unstableOf(scenario), ...(explored?.found.ignored ?? [])]),
+        ...(await this.#preparer.versionRemarks(used)),
         ...(isOneProcess ? [ONE_PROCESS] : []),
       ],
     }

@@ -69,6 +69,21 @@ it.each([
   expect(JSON.stringify(result.notes)).not.toMatch(/overwrites|lost update/)
 })
 
+it.each([
+  ['a copy of each version', 'change_id int', 'null', 0],
+  ['a ledger', 'amount int', '50', 1],
+])('exits as it should if %s gets a row twice', async (_, column, value, expected) => {
+  const { code, all } = await hunted(
+    `create table wallet (id int primary key, balance int); create table wallet_history (id int, balance int, ${column})`,
+    {
+      'POST /close': `if ((await q('select from wallet where id = 1 and balance > 0')).length === 0) return
+        await q('with closed as (update wallet set balance = 0 where id = 1) insert into wallet_history values (1, 0, ${value})')`,
+    },
+    `await q('truncate wallet, wallet_history; insert into wallet values (1, 50)'); await send('POST /close')`,
+  )
+  expect(code, all).toBe(expected)
+})
+
 it('only notes that one rename succeeds twice', async () => {
   const result = await hunted(
     MEMBER,
