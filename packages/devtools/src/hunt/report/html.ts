@@ -143,13 +143,13 @@ code.muted { font-size: 12px }
 :focus-visible { outline: 2px solid var(--accent); outline-offset: 1px }
 .bad { --tone: light-dark(#bd2c35, #ff8a8d) } .good { --tone: light-dark(#18754a, #5fcf98) }
 .warn { --tone: light-dark(#985a00, #eab557) } .plain { --tone: var(--muted) }
-.badge { display: inline-block; min-width: 112px; margin-right: 10px; padding: 0 8px; border-radius: 10px; text-align: center;
+.badge { display: inline-block; min-width: 120px; margin-right: 10px; padding: 0 8px; border-radius: 10px; text-align: center;
   font-size: 12px; font-weight: 500; color: var(--tone); background: color-mix(in srgb, var(--tone) 12%, transparent) }
 .panel { border: 1px solid var(--line); border-radius: 8px; background: var(--surface); overflow: hidden }
 .panel > * + *, details > .body { border-top: 1px solid var(--line) }
 nav a, summary { display: block; padding: 10px 16px; color: inherit; text-decoration: none; cursor: pointer }
 nav a:hover, summary:hover { background: var(--hover) }
-nav .muted { display: block; margin-left: 122px }
+nav .muted { display: block; margin-left: 130px }
 summary::after { content: "show"; float: right; color: var(--accent) }
 [open] > summary::after { content: "hide" }
 .body { padding: 16px }

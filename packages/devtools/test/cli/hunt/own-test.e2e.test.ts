@@ -4,7 +4,7 @@
  */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { expect, it } from 'vitest'
-import { application } from './project.ts'
+import { application, project } from './project.ts'
 
 const ACCOUNTS = 'create table account (id uuid primary key, name text, balance int)'
 const own = (code: string) => `const [account] = await q('select * from account where id = $1', [server.user])
@@ -60,6 +60,39 @@ it('lets two routes meet, and checks for crashes, behind a stub', async () => {
     gaps: [],
     notSearched: [],
   })
+})
+
+it("runs only the needed file of Vitest again, and repeats Hono's request behind a spy", async () => {
+  const { run, rows, folder } = await project()
+  await rows(ACCOUNTS)
+  const suite = (test: string) => `import { appendFileSync } from 'node:fs'
+    import { Hono } from 'hono'
+    import pg from 'pg'
+    import { afterAll, it, vi } from 'vitest'
+    const [pool, auth, id] = [new pg.Pool({ connectionString: process.env.DATABASE_URL }), { session() {} }, crypto.randomUUID()]
+    const app = new Hono().get('/count', async (c) => c.json(await pool.query('select from account').then(() => 1)))
+    app.post('/withdraw', async (c) => {
+      const [account] = (await pool.query('select * from account where id = $1', [auth.session()])).rows
+      if (account?.id !== (await c.req.json()).id) return c.json({}, 401)
+      return c.json(await pool.query('update account set balance = $2 where id = $1', [account.id, account.balance - 30]).then(() => 1))
+    })
+    afterAll(() => pool.end())
+    it('works', async () => { ${test} })`
+  writeFileSync(
+    folder.file('a.test.mjs'),
+    suite(`await app.request('/count'); appendFileSync('ended.txt', '.')`),
+  )
+  writeFileSync(
+    folder.file('b.test.mjs'),
+    suite(`await pool.query("insert into account values ($1, 'ada', 100)", [id])
+      vi.spyOn(auth, 'session').mockReturnValue(id)
+      await app.request('/withdraw', { method: 'POST', body: JSON.stringify({ id }) })`),
+  )
+  const { out, all } = await run(
+    'hunt --no-remedies -- node node_modules/vitest/vitest.mjs run --no-file-parallelism',
+  )
+  expect(out, all).toContain('balance is 70 instead of 40')
+  expect(readFileSync(folder.file('ended.txt'), 'utf8')).toBe('.')
 })
 
 it('leaves a copy that lacks the routes of later suites', async () => {

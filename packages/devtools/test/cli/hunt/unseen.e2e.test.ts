@@ -98,9 +98,6 @@ it('names and reaches a request whose path differs in each run', async () => {
   expect(out, all).toContain('RACE  POST /cards/*/pay')
 })
 
-const LOCKED = `await q('begin'); await q('select balance from account for update')
-  await q('update account set balance = balance - 30'); await q('commit')`
-
 it.each<{ what: string; routes: Record<string, string>; code: number; text: string }>([
   {
     what: 'a double payout whose name sounds like a delete',
@@ -133,9 +130,9 @@ it.each<{ what: string; routes: Record<string, string>; code: number; text: stri
   {
     what: 'a request that is declined on its own rows',
     routes: {
-      'POST /withdraw': LOCKED,
-      'POST /deposit': `if (body.pid !== process.pid) return [403]
-        await q('update account set balance = balance + 1')`,
+      'POST /deposit': `if (server.hasDeposited) return [403]
+        server.hasDeposited = true
+        ${WITHDRAW}`,
     },
     code: 2,
     text: 'POST /deposit returned status 403 when it was repeated',
@@ -151,7 +148,7 @@ it.each<{ what: string; routes: Record<string, string>; code: number; text: stri
     routes,
     client: `for (const route of Object.keys(routes)) {
       await q('update account set balance = 100')
-      await send(route, { pid: process.pid })
+      await send(route)
     }`,
   })
   const result = await hunt(QUICK)

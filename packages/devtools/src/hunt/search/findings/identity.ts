@@ -206,7 +206,7 @@ function culpritOf(
     return { label: `${last.kind} ${last.table}`, code: 'shared', route }
   const read = [...lastCheckOf(finding), ...steps].find(({ task }) => task === write?.task)
   const chain = isMutual ? [] : chainOf(read as ReportedStep, write)
-  const functions = chain.map(functionOf)
+  const functions = chain.map((frame, at) => functionOf(frame, at === chain.length - 1))
   const label = functions.at(-1)
   return label === undefined || functions.includes(undefined)
     ? { label: route, code: route, route }
@@ -234,9 +234,13 @@ function chainOf(read: ReportedStep, write: ReportedStep): Frame[] {
 const ANONYMOUS = /^(|handler?|resolve|execute|eval|fn)$|<(anonymous|lambda|module|main|top|class|computed)/
 const ADDS_MIDDLEWARE = /^[\w.]*\.(use|addHook)\(|createMiddleware/
 
-function functionOf(frame: Frame): string | undefined {
-  if (!ANONYMOUS.test(frame.name ?? '')) return frame.name
-  return enclosingLines(frame).some((line) => ADDS_MIDDLEWARE.test(line)) ? 'middleware' : undefined
+/** @param isHandler true for the function that makes both the read and the write */
+function functionOf(frame: Frame, isHandler: boolean): string | undefined {
+  const lines = enclosingLines(frame)
+  // The source maps of Jest give an anonymous function the name of the method that it is calling.
+  const isMisnamed = isHandler && lines[0]?.includes(`.${frame.name}(`)
+  if (!ANONYMOUS.test(frame.name ?? '') && !isMisnamed) return frame.name
+  return lines.some((line) => ADDS_MIDDLEWARE.test(line)) ? 'middleware' : undefined
 }
 
 /** Returns the line of a frame, and the lines that open the blocks around it, as their indentation shows. */

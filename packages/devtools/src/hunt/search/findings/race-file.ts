@@ -45,9 +45,10 @@ export function writeRaceFile(
     ...race,
     ...(race.entry.isForked && { entry: forkEntries(imagesOf(race))[race.entry.tests ? 0 : 1] }),
   }
+  const rows = race.isInOwnTest ? 'uses the request and the rows of that test' : 'loads the rows in "state"'
   const start = race.entry.isForked
     ? 'runs the tests of "entry", forks them at its calls'
-    : `starts two copies of ${serve === undefined ? '"command", pauses them at "entry"' : '"serve"'}, loads the rows in "state"`
+    : `starts two copies of ${serve === undefined ? '"command", pauses them at "entry"' : '"serve"'}, ${rows}`
   mkdirSync(folder, { recursive: true })
   writeFileSync(
     file,
