@@ -90,7 +90,9 @@ it('finds, names and repairs each spelling', async () => {
           difference: expect.stringMatching(/ ada: (balance|余额|data\.n) is 70 instead of 40$/),
           // Only a successful trial prints these words. A function's SELECT cannot be locked from outside.
           remedy: expect.stringMatching(
-            name === 'called' ? /^SERIALIZABLE with retry, or/ : /^a row lock .* that writes\)/,
+            name === 'called'
+              ? /^SERIALIZABLE with retry, in one/
+              : new RegExp(`^a row lock on .*${name}.* at app.mjs:\\d+ .* that follow\\), or`),
           ),
         }),
       ]),
