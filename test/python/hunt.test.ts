@@ -148,3 +148,26 @@ def test_seen():
   expect(code, all).toBe(2)
   expect(all).toContain('GET /seen did not commit its write to account')
 })
+
+it('tries a remedy although a fork ends within a transaction that only reads', async () => {
+  const { run, folder } = await shop()
+  // SQLAlchemy reads a row again after its commit, and a fixture may keep that session open.
+  writeFileSync(
+    folder.file('test_reload.py'),
+    `from flask_forks import app, db, decrement
+
+@app.post("/pay")
+def pay():
+    decrement("account", "balance")
+    db.cursor().execute("select balance from account")
+    return {}
+
+def test_pay():
+    app.test_client().post("/pay")
+`,
+  )
+  const { out, all } = await run(['hunt', '--json', '--', 'python', '-m', 'pytest', 'test_reload.py'], env)
+  expect(JSON.parse(out).races, all).toMatchObject([
+    { remedy: expect.stringMatching(/^a row lock on account(?!.*(not tried|did not remove))/) },
+  ])
+})

@@ -84,7 +84,7 @@ export interface CheckedKey {
  */
 export function checkedKey(condition: SqlNode | undefined): CheckedKey | undefined {
   const parts = new Set<string>()
-  const nulls = new Set<string>()
+  const filters = new Set<string>()
   for (const part of conjunctsOf(condition)) {
     const isNull = part.NullTest?.nulltesttype === 'IS_NULL' ? columnOf(part.NullTest.arg) : undefined
     const [compared] = sidesOf(part).flatMap(([left, right]) => {
@@ -92,7 +92,9 @@ export function checkedKey(condition: SqlNode | undefined): CheckedKey | undefin
       const column = columnOf(inner)
       return column && operandOf(withoutFold(right)[1]) ? { fold, name: column.name } : []
     })
-    if (isNull !== undefined) nulls.add(`${quotedName(isNull.name)} is null`)
+    const flag = columnOf(part)
+    if (isNull !== undefined) filters.add(`${quotedName(isNull.name)} is null`)
+    else if (flag !== undefined) filters.add(quotedName(flag.name))
     else if (compared === undefined) return undefined
     else {
       const { fold, name } = compared
@@ -101,7 +103,7 @@ export function checkedKey(condition: SqlNode | undefined): CheckedKey | undefin
   }
   if (parts.size === 0) return undefined
   const key = { columns: [...parts] }
-  return nulls.size === 0 ? key : { ...key, where: [...nulls].join(' and ') }
+  return filters.size === 0 ? key : { ...key, where: [...filters].join(' and ') }
 }
 
 function withoutFold(expression: SqlNode): [fold: string | undefined, inner: SqlNode] {

@@ -56,6 +56,7 @@ it.each([
 it.each([
   [`("m"."Email" = $1) and m.team = 'a and b' and -1.5 = n`, { columns: ['"Email"', 'team', 'n'] }],
   ['lower(email) = lower($1) and gone is null', { columns: ['lower(email)'], where: 'gone is null' }],
+  ['email = $1 and m.is_active', { columns: ['email'], where: 'is_active' }],
   ['n > 3', undefined],
   ['a = b', undefined],
   ['a = 1 or b = 2', undefined],

@@ -121,7 +121,9 @@ export class Copy implements ProxyHandler {
   }
 
   async closing(session: Session): Promise<void> {
-    if (this.#turn?.treatment.session === session || session.isStandIn) await this.#turn?.done
+    const turn = this.#turn
+    if (turn?.treatment.session === session) await turn.treatment.close().then(() => this.#wake())
+    if (turn?.treatment.session === session || session.isStandIn) await turn?.done
     // The locks must be free before the next step.
     if (session.getTransactionStatus() !== 'I') await session.query('rollback').catch(() => {})
     this.#units.delete(session)

@@ -35,6 +35,12 @@ export class Treatment {
     return (this.statusOf(session) ?? session.getTransactionStatus()) !== 'I'
   }
 
+  /** Call this when the application has closed the session. That would roll back its own transaction. */
+  async close(): Promise<void> {
+    if (this.#isOpen) await this.session?.query('rollback to holdfast').catch(() => {})
+    this.#isOpen = false
+  }
+
   /** Returns the SQL to send. */
   async apply(session: Session, { text, values }: WireStatement): Promise<string> {
     if (this.#trial === undefined) return text
