@@ -23,7 +23,7 @@ if (settingsJson !== undefined && mayRunTests) {
     secrets: async () => (await import('../../record/secrets.ts')).secretsIn(process.env),
   }
   const [, main = ''] = process.argv
-  const testFile = watchTestFile()
+  const testFile = watchTestFile(() => process.env.JEST_WORKER_ID !== undefined)
   const adapter: Adapter = {
     settings,
     handlers,

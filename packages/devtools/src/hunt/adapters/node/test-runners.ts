@@ -13,12 +13,11 @@ const TIMEOUT_MS = 300_000
 const JEST_STATE = Symbol.for('$$jest-matchers-object')
 
 /** Returns a function that names the file which Vitest or Jest is running in this process. */
-export function watchTestFile(): () => string | undefined {
+export function watchTestFile(isJest: () => boolean): () => string | undefined {
   let sandboxes: WeakRef<Any>[] = []
   wrap(vm, 'createContext', (create, _, args) => {
     const context = create(...args)
-    if (process.env.JEST_WORKER_ID)
-      sandboxes = [...sandboxes.filter((one) => one.deref()), new WeakRef(context)]
+    if (isJest()) sandboxes = [...sandboxes.filter((one) => one.deref()), new WeakRef(context)]
     return context
   })
   const jestFile = () => sandboxes.map((one) => one.deref()?.[JEST_STATE]?.state?.testPath).findLast(Boolean)
