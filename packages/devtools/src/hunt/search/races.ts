@@ -61,9 +61,18 @@ export class Races {
     for (const one of findings) if (!this.#first.has(one.id)) this.#first.set(one.id, one)
   }
 
+  /** True if this race is confirmed already, or a worse one that its entry would show instead. */
   isKnown(finding: RaceFinding, scenario: HuntScenario, calls: Calls): boolean {
-    return identify([finding], originOf(scenario, calls, this.#project.root)).some(({ id }) =>
-      this.#first.has(id),
+    return identify([finding], originOf(scenario, calls, this.#project.root)).some(
+      ({ id, rank, cause: { code, targets, extent } }) =>
+        this.#first.has(id) ||
+        this.all.some(
+          (known) =>
+            known.rank === rank &&
+            known.cause.code === code &&
+            known.cause.extent > extent &&
+            targets.every((target) => known.cause.targets.includes(target)),
+        ),
     )
   }
 
