@@ -79,7 +79,7 @@ describe('remedies', () => {
     expect(of('serializable')).toMatchObject({ result: 'removes', how })
     expect(of('version check')).toMatchObject({ result: 'removes' })
     expect(report.finding?.remedy).toMatch(
-      /^a row lock .*, a version check, SERIALIZABLE with retry, or one UPDATE/,
+      /^a row lock .*, a version check, SERIALIZABLE with retry, in one transaction around all statements, or one UPDATE/,
     )
   })
 
