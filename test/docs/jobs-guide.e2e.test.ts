@@ -65,6 +65,7 @@ it.each(storeKinds)('runs each example on %s', async (kind) => {
     'create table pages (text text)',
     'create table users (name text, digest text)',
     'create table invoices (job_id text)',
+    'create table invitations (address text)',
   ])
     await fresh.query(statement)
 
@@ -109,13 +110,25 @@ it.each(storeKinds)('runs each example on %s', async (kind) => {
     'mailed bob at attempt 2',
   ])
 
-  await importPages.start(hf, ['one', 'two'])
+  await importPages.start(hf, [
+    { id: 'a', text: 'one' },
+    { id: 'b', text: 'two' },
+  ])
   const primes = await countPrimes.start(hf, 100)
   await worker.drain()
   expect([await fresh.query('select text from pages'), await primes.result()]).toEqual([
     [{ text: 'one' }, { text: 'two' }],
     25,
   ])
+
+  await fresh.query("insert into invitations values ('ada')")
+  await jobs.invite.start(hf, ['ada', 'bob'])
+  expect(await printedAfter(0, hf.worker([jobs.invite]))).toEqual(['invited bob'])
+
+  await fresh.query("insert into users (name) values ('eve')")
+  await jobs.announce.start(hf, undefined)
+  await advance(hf.worker([jobs.announce]), 0)
+  expect(await printedAfter(MINUTE, jobs.mailWorker)).toEqual(['mailed eve at attempt 2'])
 
   // Each jump of the clock leaves one tick to run.
   const scheduled = hf.worker([digest])
