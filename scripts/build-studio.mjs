@@ -19,7 +19,7 @@ const { outputFiles } = await build({
   minify: true,
   format: 'esm',
   target: 'es2022',
-  footer: { js: `/* Includes Preact.\n${licenseOf('preact')}*/` },
+  footer: { js: `/* Includes Preact.\n${licenseOf('preact')}\nIncludes uPlot.\n${licenseOf('uplot')}*/` },
 })
 const texts = ['.js', '.css'].map((end) => outputFiles.find(({ path }) => path.endsWith(end)).text)
 writeFileSync(join(root, 'dist/studio.json'), JSON.stringify(texts))

@@ -31,7 +31,7 @@ const LIBRARIES = [
   [/^(pg|postgres|knex|typeorm)$/, 'integrations/libraries/'], // only types
   [/^@nestjs\//, 'integrations/nestjs/'],
   [/^@opentelemetry\/api$/, 'integrations/opentelemetry/'], // only types; check-packages.mjs verifies that
-  [/^preact\b/, 'admin/studio/app/'], // bundled
+  [/^(preact|uplot)\b/, 'admin/studio/app/'], // bundled
   [/^(?!holdfast)/, 'cli/'],
 ]
 

@@ -1,25 +1,16 @@
-import { setTimeout as sleep } from 'node:timers/promises'
-import { databaseBroker } from 'holdfast'
 import { createStudio } from 'holdfast/admin'
 import { holdfast } from 'holdfast/pg'
-import type { Pool } from 'pg'
 import type { Bench, BenchOptions } from '../lib/bench.ts'
-import { until } from '../lib/clients.ts'
-import { atMost, pairedRatio, quantile, type Sample, toRows } from '../lib/report.ts'
+import { atMost, quantile, type Sample, toRows } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
-import { benchTopic, readValue } from '../lib/topic.ts'
 import { FILTERED, fill, type Read, SEARCHES, VIEWS } from './fill.ts'
 
 type Hf = ReturnType<typeof holdfast>
 
 const REQUESTS = 21
-const POLL_MS = 3_000
-const MESSAGES_PER_SECOND = 200
-/** The number of polls. It is high enough that the studio has to read a large table again. */
-const POLLS = 7
-const LATENCY = 'outbox: publish to broker, p99'
+const STATEMENTS = 'statements of the overview'
+const CONNECTIONS = 'connections of the overview'
 
-/** The studio shares the process and the pool with the outbox, as it does if an application mounts it. */
 export const bench: Bench = {
   run: (options) =>
     withDatabase(options.serverUrl, async (url) => {
@@ -30,14 +21,16 @@ export const bench: Bench = {
         options.progress('filling the tables')
         await fill(pool, Math.ceil(options.scale * 1_000) * 1_000)
         const reads = toRows(await measureReads(hf, options))
-        const outbox = LATENCY.includes(options.only ?? '') ? await measureOutbox(pool, options) : []
+        const overview = await countOverview(url)
+        const counted = (name: string) => Number(overview.find(({ metric }) => metric === name)?.value)
         const targets = [
           atMost('studio.slowestReadMs', Math.max(...reads.map(({ median }) => median)), 100),
-          atMost('studio.outboxP99', pairedRatio(outbox, LATENCY, 'ten pages', 'no page'), 1.1),
+          atMost('studio.overviewStatements', counted(STATEMENTS), 60),
+          atMost('studio.overviewConnections', counted(CONNECTIONS), 1),
         ]
         return {
           bench: 'studio',
-          rows: [...reads, ...toRows(outbox)],
+          rows: [...reads, ...toRows(overview)],
           targets: targets.filter(({ value }) => Number.isFinite(value)),
         }
       } finally {
@@ -78,61 +71,24 @@ async function measureReads(hf: Hf, { rounds, only = '' }: BenchOptions): Promis
   return samples
 }
 
-async function measureOutbox(pool: Pool, { rounds, progress }: BenchOptions): Promise<Sample[]> {
-  const shared = holdfast(pool, { schema: 'queue' })
-  await shared.migrate()
-  const broker = databaseBroker(shared)
-  const publish = broker.publish.bind(broker)
-  const arrived: number[] = []
-  broker.publish = async (batch, options) => {
-    const results = await publish(batch, options)
-    for (const { payload } of batch) arrived.push(performance.now() - Number(readValue(payload)))
-    return results
-  }
-  const hf = holdfast(pool, { broker: () => broker })
-  const topic = benchTopic(hf, 'live')
-  await hf.worker([]).start()
-
-  /**
-   * Publishes messages while each page polls once, and returns their latencies. Latency starts at the planned
-   * publish time, so it includes the time during which the event loop was blocked.
-   */
-  async function turn(pages: readonly Read[], get = openStudio(hf)): Promise<number[]> {
-    const work: Promise<unknown>[] = pages.map((read, i) =>
-      sleep((i * POLL_MS) / pages.length).then(() => get(read)),
-    )
-    const count = (MESSAGES_PER_SECOND * POLL_MS) / 1_000
-    const startMs = performance.now()
-    for (let i = 0; i < count; i++) {
-      const dueMs = startMs + (i * POLL_MS) / count
-      if (dueMs > performance.now()) await sleep(dueMs - performance.now())
-      work.push(hf.transaction((tx) => topic.publish(tx, 'sent', { key: `k${i}`, value: dueMs })))
+/** Counts what the server receives for one overview. */
+async function countOverview(url: string): Promise<Sample[]> {
+  const pool = openPool(url, 10)
+  let statements = 0
+  pool.on('connect', (client) => {
+    const query = client.query.bind(client) as (...given: unknown[]) => never
+    client.query = (...given: unknown[]) => {
+      statements += 1
+      return query(...given)
     }
-    await Promise.all(work)
-    await until('the relay', () => arrived.length >= count, 30_000)
-    return arrived.splice(0)
-  }
-
-  const views = Object.values(VIEWS)
-  const variants: Record<string, readonly Read[]> = {
-    'no page': [],
-    'ten pages': views,
-    'ten pages of "now"': views.map(() => ['now']),
-  }
-  const samples: Sample[] = []
+  })
   try {
-    await turn(views)
-    for (let round = 1; round <= rounds; round++) {
-      for (const [system, pages] of Object.entries(variants)) {
-        const get = openStudio(hf)
-        const times: number[] = []
-        for (let i = 0; i < POLLS; i++) times.push(...(await turn(pages, get)))
-        samples.push({ system, metric: LATENCY, unit: 'ms', value: quantile(times, 0.99) })
-      }
-      progress(`round ${round} of the outbox is done`)
-    }
-    return samples
+    await openStudio(holdfast(pool))(['now'])
+    return [
+      { system: 'studio', metric: STATEMENTS, unit: 'statements', value: statements },
+      { system: 'studio', metric: CONNECTIONS, unit: 'connections', value: pool.totalCount },
+    ]
   } finally {
-    await hf.close()
+    await pool.end()
   }
 }

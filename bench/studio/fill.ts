@@ -38,8 +38,8 @@ export async function fill(pool: pg.Pool, rows: number): Promise<void> {
           case when is_done then ${START_MS} + i end, case when is_done then ${START_MS} + i + 5 end, ${PAYLOAD}, ${START_MS}
         from generate_series(1, ${rows}) as i, lateral (select i <= ${rows * 0.8} as is_done) as d;
       insert into holdfast.holdfast_saga_runner (name, owner, kind) select 'job-' || k, '', 'job' from generate_series(0, ${JOB_KINDS - 1}) as k;
-      insert into holdfast.holdfast_history (at_ms, scope, handled, failed, longest_wait)
-        select (${Math.floor(Date.now() / 60_000)}::bigint - m) * 60000, case when k < 0 then '' else 'saga/job-' || k end, 100, 1, 0
+      insert into holdfast.holdfast_history (at_ms, scope, handled, retried, failed, longest_wait, backlog)
+        select (${Math.floor(Date.now() / 60_000)}::bigint - m) * 60000, case when k < 0 then '' else 'saga/job-' || k end, 100, 2, 1, 0, 500
         from generate_series(1, 1440) as m, generate_series(-1, ${JOB_KINDS - 1}) as k`),
   ])
   await pool.query('vacuum analyze')

@@ -15,12 +15,13 @@ import { FIXED } from './fill.ts'
 const SMALL = [...FIXED, 'queue_group', 'saga_schedule']
 /**
  * The first stops at its first row. The second is `repartition`, which runs once when a consumer starts. The third samples
- * 1,000 rows for the history.
+ * 1,000 rows for the history. The fourth counts the backlog, once a minute.
  */
 const HARMLESS = [
   /^SCAN holdfast_outbox_key_queue .* as is_behind/s,
   /: select distinct coalesce\(message_key/,
   /^SCAN (holdfast_(?:inbox_parked|outbox|outbox_parked)): insert into "holdfast_history".*"\1" limit 1000\)/s,
+  /^SCAN holdfast_inbox_parked\b.*with backlogs as/s,
 ]
 
 it.each(['queue', 'broker'])('no statement scans a table that can grow, with the %s', async (route) => {

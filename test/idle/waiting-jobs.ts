@@ -61,6 +61,9 @@ export async function pagesBesideJobs(url: string, count: number, { isDue, hasKe
     place: 'i',
     ...(hasKeyEach && { saga_key: "'key ' || i" }),
   })
+  // The count of the backlog grows with it, and would fall into whichever operation passes a full minute. So it is claimed.
+  await process.pool.query(`insert into holdfast.holdfast_history (at_ms, scope, handled, retried, failed, longest_wait, counted_by)
+    select (floor(extract(epoch from now()) / 60) + minute) * 60000, '', 0, 0, 0, 0, 'another process' from generate_series(-1, 30) as minute`)
   const pages: Record<string, number> = {}
   const isIdle = !(isDue && hasKeyEach)
   if (isIdle) {

@@ -474,8 +474,11 @@ CREATE TABLE holdfast.holdfast_history (
     at_ms bigint NOT NULL,
     scope text NOT NULL,
     handled bigint NOT NULL,
+    retried bigint NOT NULL,
     failed bigint NOT NULL,
-    longest_wait bigint NOT NULL
+    longest_wait bigint NOT NULL,
+    backlog bigint,
+    counted_by text
 );
 CREATE TABLE holdfast.holdfast_id_counter (
     name text NOT NULL,
@@ -896,223 +899,222 @@ INSERT INTO holdfast.holdfast_consumer VALUES
 	('tickets', 'kitchen', 'kitchen', 0, NULL, NULL),
 	('replies', 'sagas', 'sagas', 0, NULL, NULL);
 INSERT INTO holdfast.holdfast_dead_letter VALUES
-	('479e98ba-0c18-4d2d-8c5d-bcde4d523516', 'inbox/billing', 7, 1, 0, NULL, 0, 1798625364504, 1798625361427, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+	('0966a62f-8b8d-4417-99eb-e91b6c578da0', 'inbox/billing', 7, 1, 0, NULL, 0, 1798626392628, 1798626386502, 'dead', 'orders', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}', 'no such customer', '924c9702de', '{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 INSERT INTO holdfast.holdfast_fence VALUES
-	('import', 1798625365685000, 'host:27466:8:2bb699f3-9676/1');
+	('import', 1798626394794000, 'host:11810:8:7272379c-17a3/1');
 INSERT INTO holdfast.holdfast_heartbeat VALUES
-	('c51d3426-024c-42d0-99b0-344c6b1984f9', 1, 1798625370416, 10000),
-	('597c5d86-0bfc-42dc-bbd6-8d1f848600e8', 5, 1798625374618, 10000),
-	('951e9b90-3f23-4816-a0c2-dbe6df7c2632', 4, 1798625376141, 10000);
+	('a5e45524-6856-4559-8480-863de68f88ff', 6, 1798626402412, 10000),
+	('48ed7c96-94a2-47ae-acdf-3626ebbe9b2b', 4, 1798626405524, 10000);
 INSERT INTO holdfast.holdfast_history VALUES
-	(1798625340000, '', 4, 5, 2795),
-	(1798625340000, 'inbox/billing/orders', 1, 2, 2795),
-	(1798625340000, 'inbox/kitchen/tickets', 2, 0, 0),
-	(1798625340000, 'inbox/mail/orders', 0, 0, 2795),
-	(1798625340000, 'saga/checkout', 1, 3, 0);
+	(1798626360000, '', 4, 3, 2, 5743, NULL, NULL),
+	(1798626360000, 'inbox/billing/orders', 1, 1, 1, 5743, NULL, NULL),
+	(1798626360000, 'inbox/kitchen/tickets', 2, 0, 0, 0, NULL, NULL),
+	(1798626360000, 'inbox/mail/orders', 0, 0, 0, 5743, NULL, NULL),
+	(1798626360000, 'saga/checkout', 1, 2, 1, 0, NULL, NULL);
 INSERT INTO holdfast.holdfast_id_counter VALUES
 	('ids', 1, 4096);
 INSERT INTO holdfast.holdfast_idempotency_record VALUES
-	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798625361309, 315360000000),
-	('inbox/kitchen', 'cancelled~qgvr4npqy/cook:do', 'tickets', 1, NULL, 1798625364405, 604800000),
-	('inbox/billing', 'handled', 'orders', 1, NULL, 1798625364410, 315360000000),
-	('inbox/kitchen', 'asking~2hccrn8ssp/cook:do', 'tickets', 1, NULL, 1798625364410, 604800000),
-	('participant/messages', 'cancelled~qgvr4npqy', '', 0, NULL, 1798625364417, 315360000000),
-	('participant/messages', 'cancelled~qgvr4npqy', 'cook/do', 0, NULL, 1798625364417, 315360000000),
-	('participant/messages', 'asking~2hccrn8ssp', '', 0, NULL, 1798625364423, 315360000000),
-	('participant/messages', 'asking~2hccrn8ssp', 'cook/do', 0, NULL, 1798625364423, 315360000000),
-	('inbox/billing', 'dead', 'orders', 1, NULL, 1798625364479, 315360000000);
+	('once', 'k', 'ada', 0, 'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', 1798626386383, 315360000000),
+	('inbox/kitchen', 'cancelled~1gkkuaiv36/cook:do', 'tickets', 1, NULL, 1798626392387, 604800000),
+	('inbox/billing', 'handled', 'orders', 1, NULL, 1798626392390, 315360000000),
+	('participant/messages', 'cancelled~1gkkuaiv36', '', 0, NULL, 1798626392448, 315360000000),
+	('participant/messages', 'cancelled~1gkkuaiv36', 'cook/do', 0, NULL, 1798626392448, 315360000000),
+	('inbox/kitchen', 'asking~2mcb5ortmf/cook:do', 'tickets', 1, NULL, 1798626392525, 604800000),
+	('inbox/billing', 'dead', 'orders', 1, NULL, 1798626392569, 315360000000),
+	('participant/messages', 'asking~2mcb5ortmf', '', 0, NULL, 1798626392601, 315360000000),
+	('participant/messages', 'asking~2mcb5ortmf', 'cook/do', 0, NULL, 1798626392602, 315360000000);
 INSERT INTO holdfast.holdfast_inbox_parked VALUES
-	('inbox/billing', 'orders', 1, 'key parked', 1798625363555001, 2, 1798625362001, 1798704764151, '1798625361434', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
-	('inbox/billing', 'orders', 1, 'key parked', 1798625363555002, 1, 1798625362001, 1798625364676, '1798625361443', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
+	('inbox/billing', 'orders', 1, 'key parked', 1798626389667001, 2, 1798626387235, 1798685359035, '1798626386530', 'parked', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', NULL),
+	('inbox/billing', 'orders', 1, 'key parked', 1798626389667002, 1, 1798626387235, 1798626392782, '1798626386549', 'behind', 'parked', '{"holdfast-retention":"315360000000,"}', '{"type":"placed","data":{"key":"parked","name":"behind"}}', NULL, NULL);
 INSERT INTO holdfast.holdfast_inbox_session VALUES
-	('inbox/kitchen/tickets', 7, 'host:27466:12:2bb699f3-9676'),
-	('inbox/kitchen/tickets', 3, 'host:27466:12:2bb699f3-9676'),
-	('inbox/kitchen/tickets', 6, 'host:27466:12:2bb699f3-9676'),
-	('inbox/kitchen/tickets', 5, 'host:27466:12:2bb699f3-9676'),
-	('inbox/kitchen/tickets', 4, 'host:27466:12:2bb699f3-9676'),
-	('inbox/kitchen/tickets', 1, 'host:27466:12:2bb699f3-9676'),
-	('inbox/kitchen/tickets', 2, 'host:27466:12:2bb699f3-9676'),
-	('inbox/sagas/replies', 0, 'host:27466:13:2bb699f3-9676'),
-	('inbox/kitchen/tickets', 0, 'host:27466:12:2bb699f3-9676'),
-	('inbox/sagas/replies', 1, 'host:27466:13:2bb699f3-9676'),
-	('inbox/billing/orders', 0, 'host:27466:11:2bb699f3-9676'),
-	('inbox/sagas/replies', 7, 'host:27466:13:2bb699f3-9676'),
-	('inbox/sagas/replies', 5, 'host:27466:13:2bb699f3-9676'),
-	('inbox/sagas/replies', 6, 'host:27466:13:2bb699f3-9676'),
-	('inbox/sagas/replies', 3, 'host:27466:13:2bb699f3-9676'),
-	('inbox/sagas/replies', 4, 'host:27466:13:2bb699f3-9676'),
-	('inbox/billing/orders', 1, 'host:27466:11:2bb699f3-9676'),
-	('inbox/sagas/replies', 2, 'host:27466:13:2bb699f3-9676'),
-	('inbox/billing/orders', 3, 'host:27466:11:2bb699f3-9676'),
-	('inbox/billing/orders', 4, 'host:27466:11:2bb699f3-9676'),
-	('inbox/billing/orders', 5, 'host:27466:11:2bb699f3-9676'),
-	('inbox/billing/orders', 6, 'host:27466:11:2bb699f3-9676'),
-	('inbox/billing/orders', 7, 'host:27466:11:2bb699f3-9676'),
-	('inbox/billing/orders', 2, 'host:27466:11:2bb699f3-9676');
+	('inbox/sagas/replies', 0, 'host:11810:13:7272379c-17a3'),
+	('inbox/kitchen/tickets', 3, 'host:11810:12:7272379c-17a3'),
+	('inbox/kitchen/tickets', 1, 'host:11810:12:7272379c-17a3'),
+	('inbox/kitchen/tickets', 2, 'host:11810:12:7272379c-17a3'),
+	('inbox/kitchen/tickets', 7, 'host:11810:12:7272379c-17a3'),
+	('inbox/kitchen/tickets', 0, 'host:11810:12:7272379c-17a3'),
+	('inbox/kitchen/tickets', 4, 'host:11810:12:7272379c-17a3'),
+	('inbox/kitchen/tickets', 5, 'host:11810:12:7272379c-17a3'),
+	('inbox/kitchen/tickets', 6, 'host:11810:12:7272379c-17a3'),
+	('inbox/sagas/replies', 1, 'host:11810:13:7272379c-17a3'),
+	('inbox/sagas/replies', 2, 'host:11810:13:7272379c-17a3'),
+	('inbox/sagas/replies', 3, 'host:11810:13:7272379c-17a3'),
+	('inbox/sagas/replies', 5, 'host:11810:13:7272379c-17a3'),
+	('inbox/sagas/replies', 6, 'host:11810:13:7272379c-17a3'),
+	('inbox/sagas/replies', 4, 'host:11810:13:7272379c-17a3'),
+	('inbox/sagas/replies', 7, 'host:11810:13:7272379c-17a3'),
+	('inbox/billing/orders', 0, 'host:11810:11:7272379c-17a3'),
+	('inbox/billing/orders', 1, 'host:11810:11:7272379c-17a3'),
+	('inbox/billing/orders', 2, 'host:11810:11:7272379c-17a3'),
+	('inbox/billing/orders', 3, 'host:11810:11:7272379c-17a3'),
+	('inbox/billing/orders', 6, 'host:11810:11:7272379c-17a3'),
+	('inbox/billing/orders', 5, 'host:11810:11:7272379c-17a3'),
+	('inbox/billing/orders', 4, 'host:11810:11:7272379c-17a3'),
+	('inbox/billing/orders', 7, 'host:11810:11:7272379c-17a3');
 INSERT INTO holdfast.holdfast_lease VALUES
-	('drained', 'inbox/mail/orders', 'drain', 1, 1798625361087, 600000, NULL),
-	('drained', 'outbox/default', 'drain', 1, 1798625361087, 600000, NULL),
-	('inbox/mail/orders', '1', 'host:27466:2:2bb699f3-9676', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '0', 'host:27466:2:2bb699f3-9676', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '4', 'host:27466:2:2bb699f3-9676', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '2', 'host:27466:2:2bb699f3-9676', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '3', 'host:27466:2:2bb699f3-9676', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '5', 'host:27466:2:2bb699f3-9676', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '7', 'host:27466:2:2bb699f3-9676', 1, 0, 10000, NULL),
-	('inbox/mail/orders', '6', 'host:27466:2:2bb699f3-9676', 1, 0, 10000, NULL),
-	('outbox/default/members', 'host:27466:10:2bb699f3-9676', 'host:27466:10:2bb699f3-9676', 1, 1798625376033, 10000, NULL),
-	('inbox/kitchen/tickets', '0', 'host:27466:12:2bb699f3-9676', 2, 1798625376315, 10000, NULL),
-	('inbox/billing/orders', '0', 'host:27466:11:2bb699f3-9676', 2, 1798625376351, 10000, NULL),
-	('inbox/billing/orders', '1', 'host:27466:11:2bb699f3-9676', 2, 1798625376351, 10000, NULL),
-	('inbox/billing/orders', '2', 'host:27466:11:2bb699f3-9676', 2, 1798625376351, 10000, NULL),
-	('inbox/billing/orders', '3', 'host:27466:11:2bb699f3-9676', 2, 1798625376351, 10000, NULL),
-	('inbox/billing/orders', '4', 'host:27466:11:2bb699f3-9676', 2, 1798625376351, 10000, NULL),
-	('drained', 'inbox/billing/orders', 'drain', 1, 1798625364802, 600000, NULL),
-	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798625364802, 600000, NULL),
-	('drained', 'inbox/sagas/replies', 'drain', 1, 1798625364802, 600000, NULL),
-	('drained', 'saga/checkout', 'drain', 1, 1798625364802, 600000, NULL),
-	('drained', 'saga/child', 'drain', 1, 1798625364802, 600000, NULL),
-	('drained', 'saga/index', 'drain', 1, 1798625364802, 600000, NULL),
-	('drained', 'saga/report', 'drain', 1, 1798625364802, 600000, NULL),
-	('drained', 'schedule/report', 'drain', 1, 1798625364802, 600000, NULL),
-	('inbox/billing/orders', '5', 'host:27466:11:2bb699f3-9676', 2, 1798625376351, 10000, NULL),
-	('inbox/billing/orders', '6', 'host:27466:11:2bb699f3-9676', 2, 1798625376351, 10000, NULL),
-	('inbox/billing/orders', '7', 'host:27466:11:2bb699f3-9676', 2, 1798625376351, 10000, NULL),
-	('inbox/kitchen/tickets', '1', 'host:27466:12:2bb699f3-9676', 2, 1798625376315, 10000, NULL),
-	('inbox/kitchen/tickets', '2', 'host:27466:12:2bb699f3-9676', 2, 1798625376315, 10000, NULL),
-	('inbox/kitchen/tickets', '3', 'host:27466:12:2bb699f3-9676', 2, 1798625376315, 10000, NULL),
-	('inbox/kitchen/tickets', '4', 'host:27466:12:2bb699f3-9676', 2, 1798625376315, 10000, NULL),
-	('inbox/kitchen/tickets', '5', 'host:27466:12:2bb699f3-9676', 2, 1798625376315, 10000, NULL),
-	('inbox/kitchen/tickets', '6', 'host:27466:12:2bb699f3-9676', 2, 1798625376315, 10000, NULL),
-	('inbox/kitchen/tickets', '7', 'host:27466:12:2bb699f3-9676', 2, 1798625376315, 10000, NULL),
-	('saga-runners/members', 'host:27466:9:2bb699f3-9676', 'host:27466:9:2bb699f3-9676', 1, 1798625376141, 10000, '951e9b90-3f23-4816-a0c2-dbe6df7c2632'),
-	('inbox/sagas/replies', '0', 'host:27466:13:2bb699f3-9676', 2, 1798625376339, 10000, NULL),
-	('inbox/sagas/replies', '1', 'host:27466:13:2bb699f3-9676', 2, 1798625376339, 10000, NULL),
-	('inbox/sagas/replies', '2', 'host:27466:13:2bb699f3-9676', 2, 1798625376339, 10000, NULL),
-	('inbox/sagas/replies', '3', 'host:27466:13:2bb699f3-9676', 2, 1798625376339, 10000, NULL),
-	('inbox/sagas/replies', '4', 'host:27466:13:2bb699f3-9676', 2, 1798625376339, 10000, NULL),
-	('inbox/sagas/replies', '5', 'host:27466:13:2bb699f3-9676', 2, 1798625376339, 10000, NULL),
-	('inbox/sagas/replies', '6', 'host:27466:13:2bb699f3-9676', 2, 1798625376339, 10000, NULL),
-	('inbox/sagas/replies', '7', 'host:27466:13:2bb699f3-9676', 2, 1798625376339, 10000, NULL),
-	('inbox/kitchen/tickets/members', 'host:27466:12:2bb699f3-9676', 'host:27466:12:2bb699f3-9676', 1, 1798625376192, 10000, NULL),
-	('inbox/billing/orders/members', 'host:27466:11:2bb699f3-9676', 'host:27466:11:2bb699f3-9676', 1, 1798625376204, 10000, NULL),
-	('inbox/sagas/replies/members', 'host:27466:13:2bb699f3-9676', 'host:27466:13:2bb699f3-9676', 1, 1798625376213, 10000, NULL),
-	('outbox/default', 'mover', 'host:27466:10:2bb699f3-9676', 1, 1798625376214, 10000, NULL);
+	('drained', 'inbox/mail/orders', 'drain', 1, 1798626385951, 600000, NULL),
+	('drained', 'outbox/default', 'drain', 1, 1798626385951, 600000, NULL),
+	('inbox/mail/orders', '4', 'host:11810:2:7272379c-17a3', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '2', 'host:11810:2:7272379c-17a3', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '3', 'host:11810:2:7272379c-17a3', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '1', 'host:11810:2:7272379c-17a3', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '0', 'host:11810:2:7272379c-17a3', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '5', 'host:11810:2:7272379c-17a3', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '7', 'host:11810:2:7272379c-17a3', 1, 0, 10000, NULL),
+	('inbox/mail/orders', '6', 'host:11810:2:7272379c-17a3', 1, 0, 10000, NULL),
+	('inbox/kitchen/tickets', '0', 'host:11810:12:7272379c-17a3', 2, 1798626405809, 10000, NULL),
+	('inbox/kitchen/tickets', '1', 'host:11810:12:7272379c-17a3', 2, 1798626405809, 10000, NULL),
+	('inbox/kitchen/tickets', '2', 'host:11810:12:7272379c-17a3', 2, 1798626405809, 10000, NULL),
+	('inbox/sagas/replies', '0', 'host:11810:13:7272379c-17a3', 2, 1798626405826, 10000, NULL),
+	('inbox/sagas/replies', '1', 'host:11810:13:7272379c-17a3', 2, 1798626405827, 10000, NULL),
+	('inbox/sagas/replies', '2', 'host:11810:13:7272379c-17a3', 2, 1798626405827, 10000, NULL),
+	('inbox/sagas/replies', '3', 'host:11810:13:7272379c-17a3', 2, 1798626405827, 10000, NULL),
+	('inbox/sagas/replies', '4', 'host:11810:13:7272379c-17a3', 2, 1798626405827, 10000, NULL),
+	('inbox/sagas/replies', '5', 'host:11810:13:7272379c-17a3', 2, 1798626405827, 10000, NULL),
+	('inbox/sagas/replies', '6', 'host:11810:13:7272379c-17a3', 2, 1798626405827, 10000, NULL),
+	('inbox/sagas/replies', '7', 'host:11810:13:7272379c-17a3', 2, 1798626405827, 10000, NULL),
+	('inbox/billing/orders', '0', 'host:11810:11:7272379c-17a3', 2, 1798626405850, 10000, NULL),
+	('inbox/billing/orders', '1', 'host:11810:11:7272379c-17a3', 2, 1798626405850, 10000, NULL),
+	('inbox/billing/orders', '2', 'host:11810:11:7272379c-17a3', 2, 1798626405850, 10000, NULL),
+	('inbox/billing/orders', '3', 'host:11810:11:7272379c-17a3', 2, 1798626405850, 10000, NULL),
+	('inbox/billing/orders', '4', 'host:11810:11:7272379c-17a3', 2, 1798626405850, 10000, NULL),
+	('inbox/billing/orders', '5', 'host:11810:11:7272379c-17a3', 2, 1798626405850, 10000, NULL),
+	('inbox/billing/orders', '6', 'host:11810:11:7272379c-17a3', 2, 1798626405850, 10000, NULL),
+	('inbox/billing/orders', '7', 'host:11810:11:7272379c-17a3', 2, 1798626405850, 10000, NULL),
+	('inbox/kitchen/tickets', '3', 'host:11810:12:7272379c-17a3', 2, 1798626405809, 10000, NULL),
+	('inbox/kitchen/tickets', '4', 'host:11810:12:7272379c-17a3', 2, 1798626405809, 10000, NULL),
+	('inbox/kitchen/tickets', '5', 'host:11810:12:7272379c-17a3', 2, 1798626405809, 10000, NULL),
+	('inbox/kitchen/tickets', '6', 'host:11810:12:7272379c-17a3', 2, 1798626405809, 10000, NULL),
+	('inbox/kitchen/tickets', '7', 'host:11810:12:7272379c-17a3', 2, 1798626405809, 10000, NULL),
+	('drained', 'inbox/billing/orders', 'drain', 1, 1798626393014, 600000, NULL),
+	('drained', 'inbox/kitchen/tickets', 'drain', 1, 1798626393014, 600000, NULL),
+	('drained', 'inbox/sagas/replies', 'drain', 1, 1798626393014, 600000, NULL),
+	('drained', 'saga/checkout', 'drain', 1, 1798626393014, 600000, NULL),
+	('drained', 'saga/child', 'drain', 1, 1798626393014, 600000, NULL),
+	('drained', 'saga/index', 'drain', 1, 1798626393014, 600000, NULL),
+	('drained', 'saga/report', 'drain', 1, 1798626393014, 600000, NULL),
+	('drained', 'schedule/report', 'drain', 1, 1798626393014, 600000, NULL),
+	('inbox/billing/orders/members', 'host:11810:11:7272379c-17a3', 'host:11810:11:7272379c-17a3', 1, 1798626405483, 10000, NULL),
+	('saga-runners/members', 'host:11810:9:7272379c-17a3', 'host:11810:9:7272379c-17a3', 1, 1798626405351, 10000, '48ed7c96-94a2-47ae-acdf-3626ebbe9b2b'),
+	('outbox/default/members', 'host:11810:10:7272379c-17a3', 'host:11810:10:7272379c-17a3', 1, 1798626405250, 10000, NULL),
+	('inbox/kitchen/tickets/members', 'host:11810:12:7272379c-17a3', 'host:11810:12:7272379c-17a3', 1, 1798626405610, 10000, NULL),
+	('outbox/default', 'mover', 'host:11810:10:7272379c-17a3', 1, 1798626405694, 10000, NULL),
+	('inbox/sagas/replies/members', 'host:11810:13:7272379c-17a3', 'host:11810:13:7272379c-17a3', 1, 1798626405666, 10000, NULL);
 INSERT INTO holdfast.holdfast_lock VALUES
-	('import', 1798625365685000, '[{"mode": "exclusive", "ageMs": 0, "limit": 1, "behind": 0, "holder": "host:27466:8:2bb699f3-9676/1", "leftMs": 5000}]', 1798625365685, 499619);
+	('import', 1798626396544000, '[{"mode": "exclusive", "ageMs": 1750, "limit": 1, "behind": 1750000, "holder": "host:11810:8:7272379c-17a3/1", "leftMs": 5000}]', 1798626396544, 499619);
 INSERT INTO holdfast.holdfast_outbox VALUES
-	('replica', 6, 0, 7, 1798625366966, NULL, 'e752ec8a-e1a7-4171-80ba-2505abc055fc', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2c66d137b-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~jPIjMX_d",1798625366905001]],"alive":[["berlin~jPIjMX_d",1798625366905001,{"at":"01a2c66d137b-0000-berlin","value":"soup"}]]}}', NULL),
-	('default', 9, 1, 8, 1798625366971, NULL, '3cc9a032-49c9-4f0b-b31c-f45622586fac', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
+	('replica', 6, 0, 7, 1798626397168, NULL, '08030715-0b02-48d2-a2a3-726029ef8d64', 'replica.default', 'EtB9RYRIHuKtWhbV', '{"v":1,"kind":"change","from":"berlin","at":"01a2c67ccb81-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~nD8MErRD",1798626397019001]],"alive":[["berlin~nD8MErRD",1798626397019001,{"at":"01a2c67ccb81-0000-berlin","value":"soup"}]]}}', NULL),
+	('default', 9, 1, 8, 1798626397171, NULL, '48eaa044-8258-4de6-a4ae-e730036fb977', 'orders', 'parked', '{"type":"placed","data":{"key":"parked","name":"unsent"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_outbox_floor VALUES
-	('default', 3, '1798625359.02957 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
+	('default', 4, '1798626381.98427 base/5/16458', '{6,6,6,6,6,6,6,6,6,6,6,6,6,6,6,6}', 6, 6, '{}');
 INSERT INTO holdfast.holdfast_outbox_later VALUES
-	(1, 'default', 13, 1798711761462, 1798625361462, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
+	(1, 'default', 13, 1798712786576, 1798626386576, 'delayed', 'orders', 'delayed', '{"type":"placed","data":{"key":"delayed","name":"delayed"}}', '{"holdfast-retention":"315360000000,"}');
 INSERT INTO holdfast.holdfast_queue_group VALUES
-	(96053322189704, 'orders', 'mail', 8),
-	(65352307766702, 'orders', 'billing', 8),
-	(135985083859107, 'tickets', 'kitchen', 8),
-	(101751829457986, 'replies', 'sagas', 8);
+	(64465059487798, 'orders', 'mail', 8),
+	(28323386277927, 'orders', 'billing', 8),
+	(132012043492643, 'tickets', 'kitchen', 8),
+	(73354420247232, 'replies', 'sagas', 8);
 INSERT INTO holdfast.holdfast_queue_head VALUES
 	(1, 6, NULL);
 INSERT INTO holdfast.holdfast_queue_message VALUES
-	(0, 1798625361407, 1798625362001, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
-	(1, 1798625361427, 1798625362001, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
-	(2, 1798625361434, 1798625362001, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
-	(3, 1798625361443, 1798625362001, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
-	(4, 1798625363410, 1798625363410, 15, 0, 'tickets', 'cancelled~qgvr4npqy/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~qgvr4npqy","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
-	(5, 1798625363535, 1798625363746, 11, 0, 'tickets', 'asking~2hccrn8ssp/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~2hccrn8ssp","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+	(0, 1798626386491, 1798626387235, 13, 0, 'orders', 'handled', 'handled', '{"type":"placed","data":{"key":"handled","name":"handled"}}', '{"holdfast-retention":"315360000000,"}'),
+	(1, 1798626386502, 1798626387235, 7, 0, 'orders', 'dead', 'dead', '{"type":"placed","data":{"key":"dead","name":"dead"}}', '{"holdfast-retention":"315360000000,"}'),
+	(2, 1798626386530, 1798626387235, 9, 0, 'orders', 'parked', 'parked', '{"type":"placed","data":{"key":"parked","name":"parked"}}', '{"holdfast-retention":"315360000000,"}'),
+	(3, 1798626386549, 1798626387235, 9, 0, 'orders', 'behind', 'parked', '{"type":"placed","data":{"key":"parked","name":"behind"}}', '{"holdfast-retention":"315360000000,"}'),
+	(4, 1798626389547, 1798626389668, 11, 0, 'tickets', 'asking~2mcb5ortmf/cook:do', 'asking', '{"type":"create","data":"asking"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"asking~2mcb5ortmf","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}'),
+	(5, 1798626389978, 1798626390873, 15, 0, 'tickets', 'cancelled~1gkkuaiv36/cook:do', 'cancelled', '{"type":"create","data":"cancelled"}', '{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1gkkuaiv36","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 INSERT INTO holdfast.holdfast_queue_pending VALUES
-	(96053322189704, 0, 1798625362001, 5),
-	(96053322189704, 1, 1798625362001, 7),
-	(96053322189704, 2, 1798625362001, 1),
-	(96053322189704, 3, 1798625362001, 1);
+	(64465059487798, 0, 1798626387235, 5),
+	(64465059487798, 1, 1798626387235, 7),
+	(64465059487798, 2, 1798626387235, 1),
+	(64465059487798, 3, 1798626387235, 1);
 INSERT INTO holdfast.holdfast_queue_topic VALUES
 	('orders', 0, 0),
 	('tickets', 0, 0),
 	('replies', 0, 0);
 INSERT INTO holdfast.holdfast_replica_change VALUES
-	(301, 1, 294610638159);
+	(301, 1, 635317211356);
 INSERT INTO holdfast.holdfast_replica_member VALUES
 	('berlin', 1, '{"set":"default","members":["berlin","paris"]}', NULL, NULL, 0, NULL, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_replica_record VALUES
-	('cart', 'ada', '[["berlin~jPIjMX_d",1798625366905001]]', '[["berlin~jPIjMX_d",1798625366905001,{"at":"01a2c66d137b-0000-berlin","value":"soup"}]]', 0, 20686664205384, 166320866432335, 1798625366912, 0);
+	('cart', 'ada', '[["berlin~nD8MErRD",1798626397019001]]', '[["berlin~nD8MErRD",1798626397019001,{"at":"01a2c67ccb81-0000-berlin","value":"soup"}]]', 0, 20686664205384, 35819689300188, 1798626397060, 0);
 INSERT INTO holdfast.holdfast_saga VALUES
-	(280105004947750, 1798625361710, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798711761710, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(182632124222878, 1798625361725, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, 'c39c3392-d33a-453e-a024-6e9a830bb99f', 'index', NULL, NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798711761740, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(198210675013138, 1798625361571, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798625363206, 1798625362600, 1, 'host:27466:3:2bb699f3-9676', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(256556268109368, 1798625361586, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798625363207, 1798625362600, 1, 'host:27466:3:2bb699f3-9676', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(243251929173677, 1798625361544, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798711763103, 1798625363207, 1798625362600, 1, 'host:27466:3:2bb699f3-9676', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(252786022458154, 1798625361644, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798710840315, 1798625363380, 1798625362600, 1, 'host:27466:3:2bb699f3-9676', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(74671804883482, 1798625361632, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798625363380, 1798625362600, 1, 'host:27466:3:2bb699f3-9676', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(40502166537842, 1798625361562, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798625363394, 1798625362600, 1, 'host:27466:3:2bb699f3-9676', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(252046944749257, 1798625361612, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798625363394, 1798625362600, 1, 'host:27466:3:2bb699f3-9676', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(275526851058886, 1798625361513, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798625362600, 1, 'host:27466:3:2bb699f3-9676', NULL, 1798625363584, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(208366644424698, 1798625363178, NULL, 40502166537842, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798711763615, 1798625363632, 1798625363591, 1, 'host:27466:3:2bb699f3-9676', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(217516853978493, 1798625361697, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798625362600, 1, 'host:27466:3:2bb699f3-9676', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
-	(155446177401062, 1798625361688, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798709373604, 1798625363785, 1798625362600, 1, 'host:27466:3:2bb699f3-9676', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
-	(104368419982848, 1798625366786, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798625366786, NULL, 1798625366786, 1, 'host:27466:9:2bb699f3-9676', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
-	(119501040740443, 1798625366934, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798625366934, NULL, 1798625366934, 1, 'host:27466:9:2bb699f3-9676', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
+	(135237836818154, 1798626386891, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'delayed', 'checkout', NULL, NULL, NULL, NULL, 'JZxj9vS9O1HIWokS', '"delayed"', NULL, NULL, 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798712786891, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(225678451610370, 1798626386905, NULL, NULL, NULL, 2592000000, NULL, 0, 0, 0, 'cedcac77-0592-4306-a536-38ee8f69f5a1', 'index', NULL, NULL, NULL, 'page', 'hBSe1SrjMv-5LVbU', '"last"', NULL, 'debounce', 0, 0, 0, 0, 0, 0, 0, NULL, NULL, NULL, 1798712786938, NULL, NULL, 0, NULL, NULL, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(59830944809572, 1798626386643, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'sleeping', 'checkout', NULL, NULL, NULL, NULL, 'vtU38ODCjkEJXXvN', '"sleeping"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798712789201, 1798626389466, 1798626387973, 1, 'host:11810:3:7272379c-17a3', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(266148989815479, 1798626386732, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'asking', 'checkout', NULL, NULL, NULL, NULL, 'NSsBwZpdteKzNkN8', '"asking"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798626389467, 1798626387973, 1, 'host:11810:3:7272379c-17a3', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(195119174527138, 1798626386708, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'signalled', 'checkout', NULL, NULL, NULL, NULL, 'MVHkhBTzvk0oRRp5', '"signalled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798626389467, 1798626387973, 1, 'host:11810:3:7272379c-17a3', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(28092606228005, 1798626386684, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'waiting', 'checkout', NULL, NULL, NULL, NULL, 'Wem_IMAoB8PLYXod', '"waiting"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798626389467, 1798626387973, 1, 'host:11810:3:7272379c-17a3', NULL, NULL, 'forward', 'signal', '[{"for":"signal","name":"approved"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(135203279537641, 1798626386673, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'parent', 'checkout', NULL, NULL, NULL, NULL, 'Z9cwxzeiDFobfrmb', '"parent"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798626389757, 1798626387973, 1, 'host:11810:3:7272379c-17a3', NULL, NULL, 'forward', 'child', '[{"for":"child","name":"parent/child"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(148310365777890, 1798626386762, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'cancelled', 'checkout', NULL, NULL, NULL, NULL, 'Mv01wqzc6cDmFihD', '"cancelled"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, 1798626389973, 1798626387973, 1, 'host:11810:3:7272379c-17a3', NULL, NULL, 'forward', 'reply', '[{"for":"reply","name":"cook"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(270751996761846, 1798626386787, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'retrying', 'checkout', NULL, NULL, NULL, NULL, 'h9hbsnjpM2VrNDb-', '"retrying"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798681499099, 1798626390274, 1798626387973, 1, 'host:11810:3:7272379c-17a3', NULL, NULL, 'forward', 'retry', '[{"for":"retry","name":"charge"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(226922547646251, 1798626389441, NULL, 135203279537641, NULL, 315360000000, NULL, 0, 0, 0, 'parent/child', 'child', NULL, 'parent', NULL, NULL, 'K-iMpCQsduglOsYk', 'null', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798712790480, 1798626390509, 1798626390367, 1, 'host:11810:3:7272379c-17a3', NULL, NULL, 'forward', 'timer', '[{"for":"timer","name":"wait"}]', NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(142313726818168, 1798626386611, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'completed', 'checkout', NULL, NULL, NULL, NULL, 'jKfSbg1zaAx6lvfY', '"completed"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798626387973, 1, 'host:11810:3:7272379c-17a3', NULL, 1798626390587, 'completed', NULL, NULL, '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(19651761614951, 1798626386859, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'stuck', 'checkout', NULL, NULL, NULL, NULL, '8GKjV9dYpOPYHu5z', '"stuck"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, 1798626387973, 1, 'host:11810:3:7272379c-17a3', NULL, NULL, 'stuck', NULL, NULL, NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}', 'ad87ef1434', DEFAULT, DEFAULT, DEFAULT),
+	(235819094355043, 1798626386847, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'compensating', 'checkout', NULL, NULL, NULL, NULL, 'vrutQc-XKEoNYDf3', '"compensating"', NULL, NULL, 0, 0, 1, 0, 0, 0, 0, NULL, NULL, NULL, 1798696878141, 1798626391285, 1798626387973, 1, 'host:11810:3:7272379c-17a3', NULL, NULL, 'compensating', 'retry', '[{"for":"retry","name":"reserve"}]', NULL, '{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}', NULL, DEFAULT, DEFAULT, DEFAULT),
+	(68893064949137, 1798626396647, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'crashed', 'checkout', NULL, NULL, NULL, NULL, 'oWISMgFX5keyYUOa', '"crashed"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798626396647, NULL, 1798626396647, 1, 'host:11810:9:7272379c-17a3', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT),
+	(245592991161827, 1798626397133, NULL, NULL, NULL, 315360000000, NULL, 0, 0, 0, 'new', 'checkout', NULL, NULL, NULL, NULL, 'CDgtwqxAhKDGwSZg', '"new"', NULL, NULL, 0, 0, 1, 1, 0, 0, 0, NULL, NULL, NULL, 1798626397133, NULL, 1798626397133, 1, 'host:11810:9:7272379c-17a3', 1, NULL, 'forward', NULL, NULL, NULL, NULL, NULL, DEFAULT, DEFAULT, DEFAULT);
 INSERT INTO holdfast.holdfast_saga_call VALUES
-	(275526851058886, 1798625362687, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798625362735, NULL),
-	(198210675013138, 1798625362687, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798625362794, NULL),
-	(40502166537842, 1798625362687, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798625362810, NULL),
-	(256556268109368, 1798625362687, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798625362822, NULL),
-	(243251929173677, 1798625362687, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798625362832, NULL),
-	(252046944749257, 1798625362687, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798625362901, NULL),
-	(74671804883482, 1798625362687, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798625363028, NULL),
-	(252786022458154, 1798625362687, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798625363040, NULL),
-	(275526851058886, 1798625362895, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798625363075, NULL),
-	(198210675013138, 1798625362914, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798625363075, NULL),
-	(40502166537842, 1798625362919, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798625363075, NULL),
-	(256556268109368, 1798625362949, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798625363075, NULL),
-	(243251929173677, 1798625362967, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798625363075, NULL),
-	(155446177401062, 1798625362687, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798625363735}', '[{"phase":"compensate","beganAtMs":1798625363488,"retryAtMs":1798709373604,"endedAtMs":1798625363729,"worker":"host:27466:3:2bb699f3-9676","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798709373604, 1798625363041, NULL),
-	(217516853978493, 1798625362687, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798625363737}', '[{"phase":"compensate","beganAtMs":1798625363488,"endedAtMs":1798625363737,"worker":"host:27466:3:2bb699f3-9676","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798625363055, NULL),
-	(40502166537842, 1798625363103, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
-	(243251929173677, 1798625363103, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798711763103, 1798625363103, NULL),
-	(252046944749257, 1798625363040, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798625363357, NULL),
-	(252786022458154, 1798625363176, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798625363274}', '[{"phase":"do","beganAtMs":1798625363263,"retryAtMs":1798710840315,"endedAtMs":1798625363264,"worker":"host:27466:3:2bb699f3-9676","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798710840315, NULL, NULL),
-	(74671804883482, 1798625363159, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798625363275, NULL),
-	(155446177401062, 1798625363177, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798625363275, NULL),
-	(217516853978493, 1798625363190, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798625363275, NULL),
-	(74671804883482, 1798625363290, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(155446177401062, 1798625363289, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798625363289, NULL),
-	(217516853978493, 1798625363290, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798625363290, NULL),
-	(252046944749257, 1798625363358, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
-	(275526851058886, 1798625363103, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, NULL, 1798625363564, NULL),
-	(208366644424698, 1798625363615, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798711763615, 1798625363615, NULL),
-	(104368419982848, 1798625366795, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798625366812, NULL),
-	(104368419982848, 1798625366828, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
+	(135203279537641, 1798626388239, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798626388541, NULL),
+	(59830944809572, 1798626388239, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798626388580, NULL),
+	(142313726818168, 1798626388239, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798626388555, NULL),
+	(266148989815479, 1798626388239, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798626388658, NULL),
+	(195119174527138, 1798626388239, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798626388797, NULL),
+	(28092606228005, 1798626388239, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798626388808, NULL),
+	(135203279537641, 1798626388742, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798626389169, NULL),
+	(142313726818168, 1798626388758, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798626389169, NULL),
+	(59830944809572, 1798626388797, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798626389169, NULL),
+	(266148989815479, 1798626388953, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798626389279, NULL),
+	(195119174527138, 1798626389027, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798626389279, NULL),
+	(28092606228005, 1798626389053, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798626389279, NULL),
+	(135203279537641, 1798626389201, 3, 0, 3, '2', 'child', 'child', NULL, 'K-iMpCQsduglOsYk', 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(59830944809572, 1798626389201, 3, 0, 3, '2', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798712789201, 1798626389201, NULL),
+	(266148989815479, 1798626389327, 3, 0, 3, '2', 'message', 'cook', NULL, 'NSsBwZpdteKzNkN8', 0, 0, 0, 0, NULL, '"asking"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(148310365777890, 1798626388239, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798626389494, NULL),
+	(148310365777890, 1798626389573, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798626389900, NULL),
+	(19651761614951, 1798626390255, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798626390367, NULL),
+	(19651761614951, 1798626390368, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798626390368, NULL),
+	(270751996761846, 1798626388239, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798626389667, NULL),
+	(235819094355043, 1798626388239, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 1, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798626391060}', '[{"phase":"compensate","beganAtMs":1798626390366,"retryAtMs":1798696878141,"endedAtMs":1798626391060,"worker":"host:11810:3:7272379c-17a3","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798696878141, 1798626389703, NULL),
+	(68893064949137, 1798626396648, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 0, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, NULL, NULL, NULL, 1798626396739, NULL),
+	(68893064949137, 1798626396795, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 0, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL),
+	(148310365777890, 1798626389901, 3, 0, 3, '2', 'message', 'cook', NULL, 'Mv01wqzc6cDmFihD', 0, 0, 0, 0, NULL, '"cancelled"', NULL, NULL, NULL, NULL, NULL, NULL),
+	(270751996761846, 1798626389823, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 1, 1, 0, 0, 'failed', NULL, '{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}', '{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798626390099}', '[{"phase":"do","beganAtMs":1798626390044,"retryAtMs":1798681499099,"endedAtMs":1798626390044,"worker":"host:11810:3:7272379c-17a3","number":1,"error":{"name":"Error","headline":"the service fails"}}]', 1798681499099, NULL, NULL),
+	(235819094355043, 1798626389845, 2, 0, 2, '1', 'step', 'charge', NULL, NULL, 0, 0, 3, 1, 'done', NULL, NULL, NULL, NULL, NULL, 1798626390100, NULL),
+	(235819094355043, 1798626390101, 3, 0, 0, '#compensate', 'compensate', '', NULL, NULL, 0, 0, 0, 1, 'done', '{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}', NULL, NULL, NULL, NULL, 1798626390101, NULL),
+	(226922547646251, 1798626390480, 1, 0, 0, '0', 'sleep', 'wait', NULL, NULL, 0, 0, 0, 1, 'done', NULL, NULL, NULL, NULL, 1798712790480, 1798626390480, NULL),
+	(142313726818168, 1798626389201, 3, 0, 3, '2', 'transaction', 'ship', NULL, NULL, 0, 0, 5, 1, 'done', '1', NULL, NULL, NULL, NULL, 1798626390452, NULL),
+	(19651761614951, 1798626388239, 1, 0, 0, '0', 'transaction', 'reserve', NULL, NULL, 1, 0, 2, 1, 'done', '{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}', NULL, '{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798626391200}', '[{"phase":"compensate","beganAtMs":1798626390481,"endedAtMs":1798626391200,"worker":"host:11810:3:7272379c-17a3","number":1,"error":{"name":"Error","headline":"the service fails"}}]', NULL, 1798626389973, NULL);
 INSERT INTO holdfast.holdfast_saga_runner VALUES
 	('checkout', '', NULL, '{"concurrencyPerWorker":100}'),
 	('child', '', NULL, '{"concurrencyPerWorker":100}'),
 	('index', '', NULL, '{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}'),
 	('report', '', 'schedule', '{"concurrencyPerWorker":100}'),
-	('checkout', 'host:27466:9:2bb699f3-9676', NULL, '{"concurrencyPerWorker":100}'),
-	('child', 'host:27466:9:2bb699f3-9676', NULL, '{"concurrencyPerWorker":100}'),
-	('index', 'host:27466:9:2bb699f3-9676', NULL, '{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}'),
-	('report', 'host:27466:9:2bb699f3-9676', 'schedule', '{"concurrencyPerWorker":100}');
+	('checkout', 'host:11810:9:7272379c-17a3', NULL, '{"concurrencyPerWorker":100}'),
+	('child', 'host:11810:9:7272379c-17a3', NULL, '{"concurrencyPerWorker":100}'),
+	('index', 'host:11810:9:7272379c-17a3', NULL, '{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}'),
+	('report', 'host:11810:9:7272379c-17a3', 'schedule', '{"concurrencyPerWorker":100}');
 INSERT INTO holdfast.holdfast_saga_schedule VALUES
-	('report', 1798625362547, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:27466:9:2bb699f3-9676","isFunction":true}]', NULL, NULL, 1798686000000, NULL, 1, NULL, NULL, NULL);
+	('report', 1798626387902, '0 3 * * *', 'UTC', 'report', '[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:11810:9:7272379c-17a3","isFunction":true}]', NULL, NULL, 1798686000000, NULL, 1, NULL, NULL, NULL);
 INSERT INTO holdfast.holdfast_saga_signal VALUES
-	(1798625366943809, 'signalled', 256556268109368, 'checkout', 'approved', 'ce0db63b-3d3c-4807-84cf-032147daa432', 'null', 1798625366944, NULL),
-	(1798625366954320, 'cancelled', 74671804883482, 'checkout', '/cancel', '37264869-aa5c-468e-9e17-5857cc889df4', NULL, 1798625366954, NULL);
+	(1798626397151003, 'signalled', 195119174527138, 'checkout', 'approved', '35eeee3f-1a32-4749-8710-7b36bc39d638', 'null', 1798626397151, NULL),
+	(1798626397157420, 'cancelled', 148310365777890, 'checkout', '/cancel', 'd7b67064-9c8a-4902-ac07-c76ad87be8d8', NULL, 1798626397157, NULL);
 INSERT INTO holdfast.holdfast_schema VALUES
 	(1, 1, 1);
 INSERT INTO holdfast.holdfast_two_phase VALUES
-	('0b8e4985b075fa1f15b9cc8e', '00fae99877bb8079', 'commit', '{"bank":"7725037084554898426/5"}', 'f235643c-5e6a-40ea-9ced-dea371409a29', 1798625365298, 1798625365370, 1798625365484, NULL, 966, 315360000000),
-	('3fcd455da2408b3307181377', '00fae99877bb8079', 'commit', '{"bank":"7725037084554898426/5"}', 'f235643c-5e6a-40ea-9ced-dea371409a29', 1798625365572, 1798625365593, NULL, NULL, 970, 315360000000);
+	('5ba24f0b91e44b66cb1e2d11', 'b69f093218fcee6e', 'commit', '{"bank":"7725041453755428924/5"}', '6b249580-f0bc-4c8b-b8a9-dc3775591d0b', 1798626394158, 1798626394242, 1798626394493, NULL, 969, 315360000000),
+	('94df44409b7697ebfb43a826', 'b69f093218fcee6e', 'commit', '{"bank":"7725041453755428924/5"}', '6b249580-f0bc-4c8b-b8a9-dc3775591d0b', 1798626394638, 1798626394676, NULL, NULL, 973, 315360000000);
 INSERT INTO holdfast.holdfast_two_phase_log VALUES
-	('default', '00fae99877bb8079', '{"shop":"7725037084554898426/5 19029566 7725037084554898426/5 19029566","bank":"7725037084554898426/5 19029566 7725037084554898426/5 19029566"}', 0);
+	('default', 'b69f093218fcee6e', '{"shop":"7725041453755428924/5 21984271 7725041453755428924/5 21984271","bank":"7725041453755428924/5 21984271 7725041453755428924/5 21984271"}', 0);
 INSERT INTO holdfast.holdfast_two_phase_receipt VALUES
-	('00fae99877bb8079', 'bank', 1798625365298, '0b8e4985b075fa1f15b9cc8e');
+	('b69f093218fcee6e', 'bank', 1798626394158, '5ba24f0b91e44b66cb1e2d11');
 INSERT INTO public.effect VALUES
 	('request', ''),
-	('completed reserve', ''),
-	('waiting reserve', ''),
 	('parent reserve', ''),
-	('signalled reserve', ''),
+	('completed reserve', ''),
 	('sleeping reserve', ''),
+	('signalled reserve', ''),
+	('waiting reserve', ''),
 	('asking reserve', ''),
 	('cancelled reserve', ''),
 	('retrying reserve', ''),
@@ -1120,14 +1122,14 @@ INSERT INTO public.effect VALUES
 	('stuck reserve', ''),
 	('completed ship', ''),
 	('billing handled', ''),
-	('cancelled cook', '["replies","cancelled~qgvr4npqy","cook"]'),
-	('asking cook', '["replies","asking~2hccrn8ssp","cook"]'),
+	('cancelled cook', '["replies","cancelled~1gkkuaiv36","cook"]'),
+	('asking cook', '["replies","asking~2mcb5ortmf","cook"]'),
 	('transfer finished credit', ''),
 	('transfer finished debit', ''),
 	('transfer decided credit', ''),
 	('crashed reserve', ''),
-	('given', '{"key":"032a1ed9-7b39-8284-b029-7d91e31e268d","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufmpQSWpNWF9kIiwxNzk4NjI1MzY2OTA1MDAxXV0","id":"7825488622542424286","token":"1798625365685000"}');
-SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798625359045989, true);
+	('given', '{"key":"4701cd20-383e-8a6a-a187-8cce529c2c1b","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufm5EOE1FclJEIiwxNzk4NjI2Mzk3MDE5MDAxXV0","id":"7825488622542424286","token":"1798626394794000"}');
+SELECT pg_catalog.setval('holdfast.holdfast_outbox_checked', 1798626382000694, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_later_id_seq', 1, true);
 SELECT pg_catalog.setval('holdfast.holdfast_outbox_sequence_seq', 8, true);
 ALTER TABLE ONLY holdfast.holdfast_audit
@@ -1301,13 +1303,13 @@ CREATE INDEX holdfast_two_phase_finished ON holdfast.holdfast_two_phase USING bt
 CREATE INDEX holdfast_two_phase_open ON holdfast.holdfast_two_phase USING btree (log, begun_at_ms, id) WHERE (finished_at_ms IS NULL);
 CREATE TRIGGER holdfast_count AFTER INSERT OR DELETE OR UPDATE ON holdfast.holdfast_replica_record FOR EACH ROW EXECUTE FUNCTION holdfast.holdfast_replica_count();
 CREATE TRIGGER holdfast_count_all AFTER TRUNCATE ON holdfast.holdfast_replica_record FOR EACH STATEMENT EXECUTE FUNCTION holdfast.holdfast_replica_count();
-UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7725037084554898426/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
+UPDATE holdfast.holdfast_two_phase SET participants = replace(participants, '7725041453755428924/5', (select (pg_control_system()).system_identifier || '/' || oid from pg_database where datname = current_database()));
 COMMIT;
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer decided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(00fae99877bb8079,bank,1798625365572,3fcd455da2408b3307181377)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:00fae99877bb8079:3fcd455da2408b3307181377:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(b69f093218fcee6e,bank,1798626394638,94df44409b7697ebfb43a826)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:b69f093218fcee6e:94df44409b7697ebfb43a826:bank';
 BEGIN;
 INSERT INTO public.effect SELECT ('("transfer undecided debit","")'::public.effect).*;
-INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(00fae99877bb8079,bank,1798625365586,3d584338ae31dcfa6eaee35f)'::holdfast.holdfast_two_phase_receipt).*;
-PREPARE TRANSACTION 'holdfast:00fae99877bb8079:3d584338ae31dcfa6eaee35f:bank';
+INSERT INTO holdfast.holdfast_two_phase_receipt SELECT ('(b69f093218fcee6e,bank,1798626394688,ac96481eb5e80dc87cc60cd6)'::holdfast.holdfast_two_phase_receipt).*;
+PREPARE TRANSACTION 'holdfast:b69f093218fcee6e:ac96481eb5e80dc87cc60cd6:bank';

@@ -13,53 +13,53 @@ CREATE TABLE IF NOT EXISTS "holdfast_lease" (
   heartbeat text,
   primary key (scope, name)
 ) without rowid;
-INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798625369785,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798625369785,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798625368829,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798625369785,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798625368829,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/checkout','drain',1,1798625369785,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/child','drain',1,1798625369785,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/index','drain',1,1798625369785,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','saga/report','drain',1,1798625369785,600000,NULL);
-INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798625369785,600000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:27466:24:2bb699f3-9676',2,1798625380168,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:27466:24:2bb699f3-9676',2,1798625380168,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:27466:24:2bb699f3-9676',2,1798625380168,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:27466:24:2bb699f3-9676',2,1798625380168,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:27466:24:2bb699f3-9676',2,1798625380168,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:27466:24:2bb699f3-9676',2,1798625380168,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:27466:24:2bb699f3-9676',2,1798625380168,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:27466:24:2bb699f3-9676',2,1798625380168,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:27466:24:2bb699f3-9676','host:27466:24:2bb699f3-9676',1,1798625380088,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:27466:25:2bb699f3-9676',2,1798625380183,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:27466:25:2bb699f3-9676',2,1798625380183,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:27466:25:2bb699f3-9676',2,1798625380183,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:27466:25:2bb699f3-9676',2,1798625380183,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:27466:25:2bb699f3-9676',2,1798625380183,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:27466:25:2bb699f3-9676',2,1798625380183,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:27466:25:2bb699f3-9676',2,1798625380183,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:27466:25:2bb699f3-9676',2,1798625380183,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:27466:25:2bb699f3-9676','host:27466:25:2bb699f3-9676',1,1798625380108,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:27466:15:2bb699f3-9676',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:27466:15:2bb699f3-9676',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:27466:15:2bb699f3-9676',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:27466:15:2bb699f3-9676',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:27466:15:2bb699f3-9676',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:27466:15:2bb699f3-9676',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:27466:15:2bb699f3-9676',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:27466:15:2bb699f3-9676',1,0,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:27466:26:2bb699f3-9676',2,1798625380197,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:27466:26:2bb699f3-9676',2,1798625380197,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:27466:26:2bb699f3-9676',2,1798625380197,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:27466:26:2bb699f3-9676',2,1798625380197,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:27466:26:2bb699f3-9676',2,1798625380197,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:27466:26:2bb699f3-9676',2,1798625380197,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:27466:26:2bb699f3-9676',2,1798625380197,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:27466:26:2bb699f3-9676',2,1798625380197,10000,NULL);
-INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:27466:26:2bb699f3-9676','host:27466:26:2bb699f3-9676',1,1798625380142,10000,NULL);
-INSERT INTO holdfast_lease VALUES('outbox/default/members','host:27466:23:2bb699f3-9676','host:27466:23:2bb699f3-9676',1,1798625380044,10000,NULL);
-INSERT INTO holdfast_lease VALUES('saga-runners/members','host:27466:22:2bb699f3-9676','host:27466:22:2bb699f3-9676',1,1798625380060,10000,'ad259774-bfb2-4cee-8cc6-873c91649dad');
+INSERT INTO holdfast_lease VALUES('drained','inbox/billing/orders','drain',1,1798626403738,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/kitchen/tickets','drain',1,1798626403738,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/mail/orders','drain',1,1798626400995,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','inbox/sagas/replies','drain',1,1798626403738,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','outbox/default','drain',1,1798626400995,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/checkout','drain',1,1798626403738,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/child','drain',1,1798626403738,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/index','drain',1,1798626403738,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','saga/report','drain',1,1798626403738,600000,NULL);
+INSERT INTO holdfast_lease VALUES('drained','schedule/report','drain',1,1798626403738,600000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','0','host:11810:24:7272379c-17a3',2,1798626414103,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','1','host:11810:24:7272379c-17a3',2,1798626414103,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','2','host:11810:24:7272379c-17a3',2,1798626414103,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','3','host:11810:24:7272379c-17a3',2,1798626414103,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','4','host:11810:24:7272379c-17a3',2,1798626414103,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','5','host:11810:24:7272379c-17a3',2,1798626414103,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','6','host:11810:24:7272379c-17a3',2,1798626414103,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders','7','host:11810:24:7272379c-17a3',2,1798626414103,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/billing/orders/members','host:11810:24:7272379c-17a3','host:11810:24:7272379c-17a3',1,1798626414023,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','0','host:11810:25:7272379c-17a3',2,1798626414118,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','1','host:11810:25:7272379c-17a3',2,1798626414118,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','2','host:11810:25:7272379c-17a3',2,1798626414118,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','3','host:11810:25:7272379c-17a3',2,1798626414118,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','4','host:11810:25:7272379c-17a3',2,1798626414118,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','5','host:11810:25:7272379c-17a3',2,1798626414118,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','6','host:11810:25:7272379c-17a3',2,1798626414118,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets','7','host:11810:25:7272379c-17a3',2,1798626414118,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/kitchen/tickets/members','host:11810:25:7272379c-17a3','host:11810:25:7272379c-17a3',1,1798626414044,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','0','host:11810:15:7272379c-17a3',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','1','host:11810:15:7272379c-17a3',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','2','host:11810:15:7272379c-17a3',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','3','host:11810:15:7272379c-17a3',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','4','host:11810:15:7272379c-17a3',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','5','host:11810:15:7272379c-17a3',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','6','host:11810:15:7272379c-17a3',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/mail/orders','7','host:11810:15:7272379c-17a3',1,0,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','0','host:11810:26:7272379c-17a3',2,1798626414130,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','1','host:11810:26:7272379c-17a3',2,1798626414130,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','2','host:11810:26:7272379c-17a3',2,1798626414130,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','3','host:11810:26:7272379c-17a3',2,1798626414130,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','4','host:11810:26:7272379c-17a3',2,1798626414130,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','5','host:11810:26:7272379c-17a3',2,1798626414130,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','6','host:11810:26:7272379c-17a3',2,1798626414130,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies','7','host:11810:26:7272379c-17a3',2,1798626414130,10000,NULL);
+INSERT INTO holdfast_lease VALUES('inbox/sagas/replies/members','host:11810:26:7272379c-17a3','host:11810:26:7272379c-17a3',1,1798626414081,10000,NULL);
+INSERT INTO holdfast_lease VALUES('outbox/default/members','host:11810:23:7272379c-17a3','host:11810:23:7272379c-17a3',1,1798626414022,10000,NULL);
+INSERT INTO holdfast_lease VALUES('saga-runners/members','host:11810:22:7272379c-17a3','host:11810:22:7272379c-17a3',1,1798626414022,10000,'a1d0db88-582c-4322-bae4-da36caf964a8');
 CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   id text not null,
   beat integer not null,
@@ -67,9 +67,9 @@ CREATE TABLE IF NOT EXISTS "holdfast_heartbeat" (
   ttl_ms integer not null,
   primary key (id, beat)
 );
-INSERT INTO holdfast_heartbeat VALUES('fbaa3031-6d58-4876-b4ba-66cecfb7bee8',1,1798625378742,10000);
-INSERT INTO holdfast_heartbeat VALUES('9d25a874-68ea-41eb-99e6-8405d928a860',4,1798625379108,10000);
-INSERT INTO holdfast_heartbeat VALUES('ad259774-bfb2-4cee-8cc6-873c91649dad',4,1798625380044,10000);
+INSERT INTO holdfast_heartbeat VALUES('cd3a4bb6-c92f-428d-843c-19844df6ef27',1,1798626410748,10000);
+INSERT INTO holdfast_heartbeat VALUES('9f53be29-b95f-4378-b0af-8ca5cb49eb47',4,1798626411630,10000);
+INSERT INTO holdfast_heartbeat VALUES('a1d0db88-582c-4322-bae4-da36caf964a8',4,1798626414022,10000);
 CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   scope text not null,
   id text not null,
@@ -80,21 +80,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_idempotency_record" (
   retention_ms integer not null default 604800000,
   primary key (scope, id, phase)
 ) without rowid;
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798625369547,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798625369532,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~kyu1rr58m/cook:do','tickets',1,NULL,1798625369714,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~20mitfzw2u/cook:do','tickets',1,NULL,1798625369715,604800000);
-INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798625368885,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~kyu1rr58m','',0,NULL,1798625369714,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~kyu1rr58m','cook/do',0,NULL,1798625369714,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~20mitfzw2u','',0,NULL,1798625369715,315360000000);
-INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~20mitfzw2u','cook/do',0,NULL,1798625369715,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','dead','orders',1,NULL,1798626402757,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/billing','handled','orders',1,NULL,1798626402695,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','asking~1rtb1948tu/cook:do','tickets',1,NULL,1798626403363,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('inbox/kitchen','cancelled~1pe6rgug4c/cook:do','tickets',1,NULL,1798626403398,604800000);
+INSERT INTO holdfast_idempotency_record VALUES('once','k','ada',0,'dCNOmK_nSY-12vHzasLXiswzlGT5UHA7jAGYkvmCuQs {"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',1798626401066,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~1rtb1948tu','',0,NULL,1798626403372,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','asking~1rtb1948tu','cook/do',0,NULL,1798626403372,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1pe6rgug4c','',0,NULL,1798626403398,315360000000);
+INSERT INTO holdfast_idempotency_record VALUES('participant/messages','cancelled~1pe6rgug4c','cook/do',0,NULL,1798626403398,315360000000);
 CREATE TABLE IF NOT EXISTS "holdfast_fence" (
   resource text primary key,
   token integer not null,
   holder text not null
 ) without rowid;
-INSERT INTO holdfast_fence VALUES('import',1798625369955000,'host:27466:21:2bb699f3-9676/1');
+INSERT INTO holdfast_fence VALUES('import',1798626403874000,'host:11810:21:7272379c-17a3/1');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   sequence integer primary key autoincrement,
   name text not null,
@@ -108,8 +108,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798625370366,NULL,'2f14e66b-290b-47db-93f1-64bc89414140','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2c66d20f0-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~AnQLIacq",1798625370351001]],"alive":[["berlin~AnQLIacq",1798625370351001,{"at":"01a2c66d20f0-0000-berlin","value":"soup"}]]}}',NULL);
-INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798625370368,NULL,'3377be3c-c27e-4459-b1c6-eb3b3895cf41','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox VALUES(7,'replica',6,0,1798626404506,NULL,'feed2a96-919d-45bc-a208-f4166aaff434','replica.default','EtB9RYRIHuKtWhbV','{"v":1,"kind":"change","from":"berlin","at":"01a2c67ce883-0000-berlin","collection":"cart","key":"ada","state":{"context":[["berlin~mT05X1RH",1798626404483001]],"alive":[["berlin~mT05X1RH",1798626404483001,{"at":"01a2c67ce883-0000-berlin","value":"soup"}]]}}',NULL);
+INSERT INTO holdfast_outbox VALUES(8,'default',9,1,1798626404506,NULL,'5ae9f34a-fca4-4ae3-87f8-5c415a180530','orders','parked','{"type":"placed","data":{"key":"parked","name":"unsent"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   id integer primary key autoincrement,
   name text not null,
@@ -122,7 +122,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_outbox_later" (
   payload text not null,
   headers text
 );
-INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798711768898,1798625368898,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_outbox_later VALUES(1,'default',13,1798712801138,1798626401138,'delayed','orders','delayed','{"type":"placed","data":{"key":"delayed","name":"delayed"}}','{"holdfast-retention":"315360000000,"}');
 CREATE TABLE IF NOT EXISTS "holdfast_outbox_parked" (
   name text not null,
   partition_no integer not null,
@@ -164,7 +164,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_dead_letter" (
   cause text not null default '',
   error text
 );
-INSERT INTO holdfast_dead_letter VALUES('95558224-8f11-47e6-a0ba-1b13a6154c03','inbox/billing',7,1,0,NULL,0,1798625369548,1798625368886,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
+INSERT INTO holdfast_dead_letter VALUES('c2fc3907-17c0-4f3f-b591-da62d9222442','inbox/billing',7,1,0,NULL,0,1798626402757,1798626401112,'dead','orders','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}','no such customer','924c9702de','{"group":"924c9702de","headline":"no such customer","name":"HoldfastError","message":"no such customer","code":"MESSAGE_INVALID","outcome":"not-applied"}');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_attempt" (
   scope text not null,
   id text not null,
@@ -179,30 +179,30 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_session" (
   owner text not null,
   primary key (scope, partition_no)
 );
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:27466:24:2bb699f3-9676');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:27466:24:2bb699f3-9676');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:27466:24:2bb699f3-9676');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:27466:24:2bb699f3-9676');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:27466:24:2bb699f3-9676');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:27466:24:2bb699f3-9676');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:27466:24:2bb699f3-9676');
-INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:27466:24:2bb699f3-9676');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:27466:25:2bb699f3-9676');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:27466:25:2bb699f3-9676');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:27466:25:2bb699f3-9676');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:27466:25:2bb699f3-9676');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:27466:25:2bb699f3-9676');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:27466:25:2bb699f3-9676');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:27466:25:2bb699f3-9676');
-INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:27466:25:2bb699f3-9676');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:27466:26:2bb699f3-9676');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:27466:26:2bb699f3-9676');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:27466:26:2bb699f3-9676');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:27466:26:2bb699f3-9676');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:27466:26:2bb699f3-9676');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:27466:26:2bb699f3-9676');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:27466:26:2bb699f3-9676');
-INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:27466:26:2bb699f3-9676');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',0,'host:11810:24:7272379c-17a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',1,'host:11810:24:7272379c-17a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',2,'host:11810:24:7272379c-17a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',3,'host:11810:24:7272379c-17a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',4,'host:11810:24:7272379c-17a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',5,'host:11810:24:7272379c-17a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',6,'host:11810:24:7272379c-17a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/billing/orders',7,'host:11810:24:7272379c-17a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',0,'host:11810:25:7272379c-17a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',1,'host:11810:25:7272379c-17a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',2,'host:11810:25:7272379c-17a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',3,'host:11810:25:7272379c-17a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',4,'host:11810:25:7272379c-17a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',5,'host:11810:25:7272379c-17a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',6,'host:11810:25:7272379c-17a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/kitchen/tickets',7,'host:11810:25:7272379c-17a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',0,'host:11810:26:7272379c-17a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',1,'host:11810:26:7272379c-17a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',2,'host:11810:26:7272379c-17a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',3,'host:11810:26:7272379c-17a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',4,'host:11810:26:7272379c-17a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',5,'host:11810:26:7272379c-17a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',6,'host:11810:26:7272379c-17a3');
+INSERT INTO holdfast_inbox_session VALUES('inbox/sagas/replies',7,'host:11810:26:7272379c-17a3');
 CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   scope text not null,
   topic text not null,
@@ -221,8 +221,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_inbox_parked" (
   request text,
   primary key (message_id, scope, topic)
 );
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798625369271001,2,1798625369215,1798699480772,'1798625368887','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
-INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798625369271002,1,1798625369215,1798625369544,'1798625368887','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798626402078001,2,1798626401993,1798681960689,'1798626401130','parked','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}',NULL);
+INSERT INTO holdfast_inbox_parked VALUES('inbox/billing','orders',1,'key parked',1798626402078002,1,1798626401993,1798626402715,'1798626401138','behind','parked','{"holdfast-retention":"315360000000,"}','{"type":"placed","data":{"key":"parked","name":"behind"}}',NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_queue_head" (
   id integer primary key,
   next_offset integer not null default 0,
@@ -244,10 +244,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_group" (
   partitions integer not null,
   unique (topic, group_name)
 );
-INSERT INTO holdfast_queue_group VALUES(44145466263751,'tickets','kitchen',8);
-INSERT INTO holdfast_queue_group VALUES(79334790639979,'orders','billing',8);
-INSERT INTO holdfast_queue_group VALUES(116795436226827,'orders','mail',8);
-INSERT INTO holdfast_queue_group VALUES(134934895451424,'replies','sagas',8);
+INSERT INTO holdfast_queue_group VALUES(3907437963678,'orders','mail',8);
+INSERT INTO holdfast_queue_group VALUES(18564301175898,'orders','billing',8);
+INSERT INTO holdfast_queue_group VALUES(87551054308031,'replies','sagas',8);
+INSERT INTO holdfast_queue_group VALUES(128002431554639,'tickets','kitchen',8);
 CREATE TABLE IF NOT EXISTS "holdfast_consumer" (
   topic text not null,
   name text not null,
@@ -274,12 +274,12 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_message" (
   headers text,
   primary key (topic, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_message VALUES(0,1798625368886,1798625369215,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(1,1798625368886,1798625369215,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(2,1798625368887,1798625369215,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(3,1798625368887,1798625369215,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
-INSERT INTO holdfast_queue_message VALUES(4,1798625369645,1798625369707,11,0,'tickets','asking~kyu1rr58m/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~kyu1rr58m","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
-INSERT INTO holdfast_queue_message VALUES(5,1798625369645,1798625369707,15,0,'tickets','cancelled~20mitfzw2u/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~20mitfzw2u","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(0,1798626401102,1798626401993,13,0,'orders','handled','handled','{"type":"placed","data":{"key":"handled","name":"handled"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(1,1798626401112,1798626401993,7,0,'orders','dead','dead','{"type":"placed","data":{"key":"dead","name":"dead"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(2,1798626401130,1798626401993,9,0,'orders','parked','parked','{"type":"placed","data":{"key":"parked","name":"parked"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(3,1798626401138,1798626401993,9,0,'orders','behind','parked','{"type":"placed","data":{"key":"parked","name":"behind"}}','{"holdfast-retention":"315360000000,"}');
+INSERT INTO holdfast_queue_message VALUES(4,1798626403088,1798626403336,11,0,'tickets','asking~1rtb1948tu/cook:do','asking','{"type":"create","data":"asking"}','{"holdfast-reply-topic":"replies","holdfast-saga":"asking~1rtb1948tu","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
+INSERT INTO holdfast_queue_message VALUES(5,1798626403088,1798626403336,15,0,'tickets','cancelled~1pe6rgug4c/cook:do','cancelled','{"type":"create","data":"cancelled"}','{"holdfast-reply-topic":"replies","holdfast-saga":"cancelled~1pe6rgug4c","holdfast-step":"cook","holdfast-phase":"do","holdfast-epoch":"1"}');
 CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   group_id integer not null,
   log_offset integer not null,
@@ -287,10 +287,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_queue_pending" (
   partition_no integer not null,
   primary key (group_id, partition_no, log_offset)
 ) without rowid;
-INSERT INTO holdfast_queue_pending VALUES(116795436226827,2,1798625369215,1);
-INSERT INTO holdfast_queue_pending VALUES(116795436226827,3,1798625369215,1);
-INSERT INTO holdfast_queue_pending VALUES(116795436226827,0,1798625369215,5);
-INSERT INTO holdfast_queue_pending VALUES(116795436226827,1,1798625369215,7);
+INSERT INTO holdfast_queue_pending VALUES(3907437963678,2,1798626401993,1);
+INSERT INTO holdfast_queue_pending VALUES(3907437963678,3,1798626401993,1);
+INSERT INTO holdfast_queue_pending VALUES(3907437963678,0,1798626401993,5);
+INSERT INTO holdfast_queue_pending VALUES(3907437963678,1,1798626401993,7);
 CREATE TABLE IF NOT EXISTS "holdfast_two_phase_log" (
   name text primary key,
   id text not null,
@@ -330,7 +330,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_lock" (
   changed_ms integer not null,
   listed_hour integer not null default 0
 ) without rowid;
-INSERT INTO holdfast_lock VALUES('import',1798625369955000,'[{"holder":"host:27466:21:2bb699f3-9676/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798625369955,499619);
+INSERT INTO holdfast_lock VALUES('import',1798626403874000,'[{"holder":"host:11810:21:7272379c-17a3/1","mode":"exclusive","limit":1,"leftMs":5000,"ageMs":0,"behind":0}]',1798626403874,499619);
 CREATE TABLE IF NOT EXISTS "holdfast_id_counter" (
   name text not null,
   instance integer not null,
@@ -396,21 +396,21 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga" (
     when begun = 0 and due_at_ms > started_at_ms then 'scheduled'
     else 'queued' end) stored
 );
-INSERT INTO holdfast_saga VALUES(7743524486113,1798625368900,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout',NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798625369157,1,'host:27466:16:2bb699f3-9676',NULL,1798625369675,'completed',NULL,NULL,'{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL);
-INSERT INTO holdfast_saga VALUES(80650446532913,1798625368918,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798711769601,1798625369698,1798625369157,1,'host:27466:16:2bb699f3-9676',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(144808730289561,1798625368919,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout',NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798625369736,1798625369157,1,'host:27466:16:2bb699f3-9676',NULL,NULL,'forward','child','[{"for":"child","name":"parent/child"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(233521562090802,1798625368920,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798625369698,1798625369157,1,'host:27466:16:2bb699f3-9676',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(29687256593553,1798625368928,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798625369698,1798625369157,1,'host:27466:16:2bb699f3-9676',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(59151990280774,1798625368929,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout',NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798625369698,1798625369157,1,'host:27466:16:2bb699f3-9676',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(204884887416870,1798625368934,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798625369698,1798625369157,1,'host:27466:16:2bb699f3-9676',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(37269997001010,1798625368934,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798690219014,1798625369697,1798625369157,1,'host:27466:16:2bb699f3-9676',NULL,NULL,'forward','retry','[{"for":"retry","name":"charge"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(62349234269632,1798625368934,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798691764771,1798625369736,1798625369157,1,'host:27466:16:2bb699f3-9676',NULL,NULL,'compensating','retry','[{"for":"retry","name":"reserve"}]',NULL,'{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}',NULL);
-INSERT INTO holdfast_saga VALUES(53426622799992,1798625368961,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798625369157,1,'host:27466:16:2bb699f3-9676',NULL,NULL,'stuck',NULL,NULL,NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}','ad87ef1434');
-INSERT INTO holdfast_saga VALUES(165227370742691,1798625368962,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798711768962,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(178167794466484,1798625368962,NULL,NULL,NULL,2592000000,NULL,0,0,0,'24814c53-3f0c-425f-821a-f99f857370f7','index',NULL,NULL,NULL,'page','hBSe1SrjMv-5LVbU','"last"',NULL,'debounce',0,0,0,0,0,0,0,NULL,NULL,NULL,1798711768963,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(70393656242982,1798625369645,NULL,144808730289561,NULL,315360000000,NULL,0,0,0,'parent/child','child',NULL,'parent',NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798711769687,1798625369754,1798625369682,1,'host:27466:16:2bb699f3-9676',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(123806877898724,1798625370317,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798625370317,NULL,1798625370317,1,'host:27466:22:2bb699f3-9676',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga VALUES(19549118649054,1798625370365,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout',NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798625370365,NULL,1798625370365,1,'host:27466:22:2bb699f3-9676',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(184071320467412,1798626401169,NULL,NULL,NULL,315360000000,NULL,0,0,0,'completed','checkout',NULL,NULL,NULL,NULL,'jKfSbg1zaAx6lvfY','"completed"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798626401839,1,'host:11810:16:7272379c-17a3',NULL,1798626403209,'completed',NULL,NULL,'{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL);
+INSERT INTO holdfast_saga VALUES(30154322221512,1798626401170,NULL,NULL,NULL,315360000000,NULL,0,0,0,'sleeping','checkout',NULL,NULL,NULL,NULL,'vtU38ODCjkEJXXvN','"sleeping"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798712802852,1798626403298,1798626401839,1,'host:11810:16:7272379c-17a3',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(170949957595067,1798626401170,NULL,NULL,NULL,315360000000,NULL,0,0,0,'parent','checkout',NULL,NULL,NULL,NULL,'Z9cwxzeiDFobfrmb','"parent"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798626403471,1798626401839,1,'host:11810:16:7272379c-17a3',NULL,NULL,'forward','child','[{"for":"child","name":"parent/child"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(140335361729837,1798626401171,NULL,NULL,NULL,315360000000,NULL,0,0,0,'waiting','checkout',NULL,NULL,NULL,NULL,'Wem_IMAoB8PLYXod','"waiting"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798626403298,1798626401839,1,'host:11810:16:7272379c-17a3',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(122623374663364,1798626401171,NULL,NULL,NULL,315360000000,NULL,0,0,0,'signalled','checkout',NULL,NULL,NULL,NULL,'MVHkhBTzvk0oRRp5','"signalled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798626403298,1798626401839,1,'host:11810:16:7272379c-17a3',NULL,NULL,'forward','signal','[{"for":"signal","name":"approved"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(180026505314994,1798626401241,NULL,NULL,NULL,315360000000,NULL,0,0,0,'asking','checkout',NULL,NULL,NULL,NULL,'NSsBwZpdteKzNkN8','"asking"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798626403298,1798626401839,1,'host:11810:16:7272379c-17a3',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(173199524227356,1798626401241,NULL,NULL,NULL,315360000000,NULL,0,0,0,'cancelled','checkout',NULL,NULL,NULL,NULL,'Mv01wqzc6cDmFihD','"cancelled"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,1798626403298,1798626401839,1,'host:11810:16:7272379c-17a3',NULL,NULL,'forward','reply','[{"for":"reply","name":"cook"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(106070185954713,1798626401243,NULL,NULL,NULL,315360000000,NULL,0,0,0,'retrying','checkout',NULL,NULL,NULL,NULL,'h9hbsnjpM2VrNDb-','"retrying"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798707658103,1798626403298,1798626401839,1,'host:11810:16:7272379c-17a3',NULL,NULL,'forward','retry','[{"for":"retry","name":"charge"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(8398769531038,1798626401243,NULL,NULL,NULL,315360000000,NULL,0,0,0,'compensating','checkout',NULL,NULL,NULL,NULL,'vrutQc-XKEoNYDf3','"compensating"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798678825793,1798626403471,1798626401839,1,'host:11810:16:7272379c-17a3',NULL,NULL,'compensating','retry','[{"for":"retry","name":"reserve"}]',NULL,'{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}',NULL);
+INSERT INTO holdfast_saga VALUES(272697696921109,1798626401244,NULL,NULL,NULL,315360000000,NULL,0,0,0,'stuck','checkout',NULL,NULL,NULL,NULL,'8GKjV9dYpOPYHu5z','"stuck"',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,NULL,NULL,1798626401839,1,'host:11810:16:7272379c-17a3',NULL,NULL,'stuck',NULL,NULL,NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","position":"0","phase":"compensate"}','ad87ef1434');
+INSERT INTO holdfast_saga VALUES(24113748883987,1798626401244,NULL,NULL,NULL,315360000000,NULL,0,0,0,'delayed','checkout',NULL,NULL,NULL,NULL,'JZxj9vS9O1HIWokS','"delayed"',NULL,NULL,0,0,0,0,0,0,0,NULL,NULL,NULL,1798712801244,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(32499669737001,1798626401258,NULL,NULL,NULL,2592000000,NULL,0,0,0,'d7581617-d558-4112-bfae-728943ffbba3','index',NULL,NULL,NULL,'page','hBSe1SrjMv-5LVbU','"last"',NULL,'debounce',0,0,0,0,0,0,0,NULL,NULL,NULL,1798712801296,NULL,NULL,0,NULL,NULL,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(173946804148790,1798626403083,NULL,170949957595067,NULL,315360000000,NULL,0,0,0,'parent/child','child',NULL,'parent',NULL,NULL,'K-iMpCQsduglOsYk','null',NULL,NULL,0,0,1,0,0,0,0,NULL,NULL,NULL,1798712803243,1798626403497,1798626403241,1,'host:11810:16:7272379c-17a3',NULL,NULL,'forward','timer','[{"for":"timer","name":"wait"}]',NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(105421535828994,1798626404412,NULL,NULL,NULL,315360000000,NULL,0,0,0,'crashed','checkout',NULL,NULL,NULL,NULL,'oWISMgFX5keyYUOa','"crashed"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798626404412,NULL,1798626404412,1,'host:11810:22:7272379c-17a3',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga VALUES(113113727957390,1798626404490,NULL,NULL,NULL,315360000000,NULL,0,0,0,'new','checkout',NULL,NULL,NULL,NULL,'CDgtwqxAhKDGwSZg','"new"',NULL,NULL,0,0,1,1,0,0,0,NULL,NULL,NULL,1798626404490,NULL,1798626404490,1,'host:11810:22:7272379c-17a3',1,NULL,'forward',NULL,NULL,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_call" (
   incarnation integer not null,
   began_at_ms integer not null,
@@ -436,36 +436,36 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_call" (
   finished_at_ms integer,
   primary key (incarnation, position)
 ) without rowid;
-INSERT INTO holdfast_saga_call VALUES(7743524486113,1798625369434,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798625369435,NULL);
-INSERT INTO holdfast_saga_call VALUES(7743524486113,1798625369494,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798625369590,NULL);
-INSERT INTO holdfast_saga_call VALUES(7743524486113,1798625369602,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,NULL,1798625369656,NULL);
-INSERT INTO holdfast_saga_call VALUES(29687256593553,1798625369434,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798625369464,NULL);
-INSERT INTO holdfast_saga_call VALUES(29687256593553,1798625369494,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798625369590,NULL);
-INSERT INTO holdfast_saga_call VALUES(37269997001010,1798625369434,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798625369480,NULL);
-INSERT INTO holdfast_saga_call VALUES(37269997001010,1798625369494,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798625369571}','[{"phase":"do","beganAtMs":1798625369570,"retryAtMs":1798690219014,"endedAtMs":1798625369571,"worker":"host:27466:16:2bb699f3-9676","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798690219014,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(53426622799992,1798625369602,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798625369602,NULL);
-INSERT INTO holdfast_saga_call VALUES(53426622799992,1798625369434,1,0,0,'0','transaction','reserve',NULL,NULL,1,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798625369674}','[{"phase":"compensate","beganAtMs":1798625369656,"endedAtMs":1798625369659,"worker":"host:27466:16:2bb699f3-9676","number":1,"error":{"name":"Error","headline":"the service fails"}}]',NULL,1798625369483,NULL);
-INSERT INTO holdfast_saga_call VALUES(53426622799992,1798625369494,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798625369590,NULL);
-INSERT INTO holdfast_saga_call VALUES(59151990280774,1798625369434,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798625369466,NULL);
-INSERT INTO holdfast_saga_call VALUES(59151990280774,1798625369494,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798625369590,NULL);
-INSERT INTO holdfast_saga_call VALUES(59151990280774,1798625369602,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(62349234269632,1798625369602,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798625369602,NULL);
-INSERT INTO holdfast_saga_call VALUES(62349234269632,1798625369434,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798625369659}','[{"phase":"compensate","beganAtMs":1798625369652,"retryAtMs":1798691764771,"endedAtMs":1798625369659,"worker":"host:27466:16:2bb699f3-9676","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798691764771,1798625369482,NULL);
-INSERT INTO holdfast_saga_call VALUES(62349234269632,1798625369494,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798625369590,NULL);
-INSERT INTO holdfast_saga_call VALUES(70393656242982,1798625369687,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,NULL,1798711769687,1798625369687,NULL);
-INSERT INTO holdfast_saga_call VALUES(80650446532913,1798625369434,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798625369450,NULL);
-INSERT INTO holdfast_saga_call VALUES(80650446532913,1798625369494,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798625369590,NULL);
-INSERT INTO holdfast_saga_call VALUES(80650446532913,1798625369601,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,NULL,1798711769601,1798625369601,NULL);
-INSERT INTO holdfast_saga_call VALUES(123806877898724,1798625370317,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798625370338,NULL);
-INSERT INTO holdfast_saga_call VALUES(123806877898724,1798625370339,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(144808730289561,1798625369434,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798625369451,NULL);
-INSERT INTO holdfast_saga_call VALUES(144808730289561,1798625369494,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798625369590,NULL);
-INSERT INTO holdfast_saga_call VALUES(144808730289561,1798625369602,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(204884887416870,1798625369434,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798625369467,NULL);
-INSERT INTO holdfast_saga_call VALUES(204884887416870,1798625369494,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798625369590,NULL);
-INSERT INTO holdfast_saga_call VALUES(204884887416870,1798625369602,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL,NULL);
-INSERT INTO holdfast_saga_call VALUES(233521562090802,1798625369434,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798625369461,NULL);
-INSERT INTO holdfast_saga_call VALUES(233521562090802,1798625369494,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798625369590,NULL);
+INSERT INTO holdfast_saga_call VALUES(8398769531038,1798626402905,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798626402905,NULL);
+INSERT INTO holdfast_saga_call VALUES(8398769531038,1798626402291,1,0,0,'0','transaction','reserve',NULL,NULL,1,1,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798626403190}','[{"phase":"compensate","beganAtMs":1798626403112,"retryAtMs":1798678825793,"endedAtMs":1798626403190,"worker":"host:11810:16:7272379c-17a3","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798678825793,1798626402479,NULL);
+INSERT INTO holdfast_saga_call VALUES(8398769531038,1798626402522,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798626402850,NULL);
+INSERT INTO holdfast_saga_call VALUES(30154322221512,1798626402290,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798626402350,NULL);
+INSERT INTO holdfast_saga_call VALUES(30154322221512,1798626402522,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798626402850,NULL);
+INSERT INTO holdfast_saga_call VALUES(30154322221512,1798626402852,3,0,3,'2','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,NULL,1798712802852,1798626402852,NULL);
+INSERT INTO holdfast_saga_call VALUES(105421535828994,1798626404413,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798626404464,NULL);
+INSERT INTO holdfast_saga_call VALUES(105421535828994,1798626404465,2,0,2,'1','step','charge',NULL,NULL,0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(106070185954713,1798626402290,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798626402478,NULL);
+INSERT INTO holdfast_saga_call VALUES(106070185954713,1798626402522,2,0,2,'1','step','charge',NULL,NULL,1,1,0,0,'failed',NULL,'{"group":"ad87ef1434","headline":"the service fails","name":"Error","message":"the service fails"}','{"group":"ad87ef1434","headline":"step \"charge\" failed: the service fails","name":"Error","message":"the service fails","during":"step \"charge\"","phase":"do","sinceMs":1798626402850}','[{"phase":"do","beganAtMs":1798626402825,"retryAtMs":1798707658103,"endedAtMs":1798626402826,"worker":"host:11810:16:7272379c-17a3","number":1,"error":{"name":"Error","headline":"the service fails"}}]',1798707658103,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(122623374663364,1798626402290,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798626402397,NULL);
+INSERT INTO holdfast_saga_call VALUES(122623374663364,1798626402522,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798626402850,NULL);
+INSERT INTO holdfast_saga_call VALUES(140335361729837,1798626402290,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798626402352,NULL);
+INSERT INTO holdfast_saga_call VALUES(140335361729837,1798626402522,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798626402850,NULL);
+INSERT INTO holdfast_saga_call VALUES(170949957595067,1798626402290,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798626402351,NULL);
+INSERT INTO holdfast_saga_call VALUES(170949957595067,1798626402522,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798626402850,NULL);
+INSERT INTO holdfast_saga_call VALUES(170949957595067,1798626402905,3,0,3,'2','child','child',NULL,'K-iMpCQsduglOsYk',0,0,0,0,NULL,NULL,NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(173199524227356,1798626402290,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798626402471,NULL);
+INSERT INTO holdfast_saga_call VALUES(173199524227356,1798626402522,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798626402850,NULL);
+INSERT INTO holdfast_saga_call VALUES(173199524227356,1798626402905,3,0,3,'2','message','cook',NULL,'Mv01wqzc6cDmFihD',0,0,0,0,NULL,'"cancelled"',NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(173946804148790,1798626403243,1,0,0,'0','sleep','wait',NULL,NULL,0,0,0,1,'done',NULL,NULL,NULL,NULL,1798712803243,1798626403243,NULL);
+INSERT INTO holdfast_saga_call VALUES(180026505314994,1798626402290,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798626402398,NULL);
+INSERT INTO holdfast_saga_call VALUES(180026505314994,1798626402522,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798626402850,NULL);
+INSERT INTO holdfast_saga_call VALUES(180026505314994,1798626402905,3,0,3,'2','message','cook',NULL,'NSsBwZpdteKzNkN8',0,0,0,0,NULL,'"asking"',NULL,NULL,NULL,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_call VALUES(184071320467412,1798626402290,1,0,0,'0','transaction','reserve',NULL,NULL,0,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,NULL,NULL,NULL,1798626402348,NULL);
+INSERT INTO holdfast_saga_call VALUES(184071320467412,1798626402522,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798626402850,NULL);
+INSERT INTO holdfast_saga_call VALUES(184071320467412,1798626402905,3,0,3,'2','transaction','ship',NULL,NULL,0,0,5,1,'done','1',NULL,NULL,NULL,NULL,1798626403112,NULL);
+INSERT INTO holdfast_saga_call VALUES(272697696921109,1798626402905,3,0,0,'#compensate','compensate','',NULL,NULL,0,0,0,1,'done','{"kind":"failed","error":{"group":"ee5110bacb","headline":"out of stock","name":"Error","message":"out of stock"}}',NULL,NULL,NULL,NULL,1798626402905,NULL);
+INSERT INTO holdfast_saga_call VALUES(272697696921109,1798626402291,1,0,0,'0','transaction','reserve',NULL,NULL,1,0,2,1,'done','{"at":{"$holdfast":"Date","value":"1970-01-01T00:00:00.000Z"},"cents":{"$holdfast":"bigint","value":"1152921504606846976"},"tags":{"$holdfast":"Set","value":["é"]},"bytes":{"$holdfast":"Uint8Array","value":"AP8="}}',NULL,'{"group":"ad87ef1434","headline":"the compensation of step \"reserve\" failed: the service fails","name":"Error","message":"the service fails","during":"the compensation of step \"reserve\"","phase":"compensate","sinceMs":1798626403209}','[{"phase":"compensate","beganAtMs":1798626403112,"endedAtMs":1798626403209,"worker":"host:11810:16:7272379c-17a3","number":1,"error":{"name":"Error","headline":"the service fails"}}]',NULL,1798626402510,NULL);
+INSERT INTO holdfast_saga_call VALUES(272697696921109,1798626402522,2,0,2,'1','step','charge',NULL,NULL,0,0,3,1,'done',NULL,NULL,NULL,NULL,NULL,1798626402850,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_signal" (
   number integer primary key,
   saga_id text not null,
@@ -478,8 +478,8 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_signal" (
   refusal text,
   unique (incarnation, name, id)
 );
-INSERT INTO holdfast_saga_signal VALUES(1,'signalled',29687256593553,'checkout','approved','bc176f6d-5d01-4be3-8451-f7e7786949b6','null',1798625370365,NULL);
-INSERT INTO holdfast_saga_signal VALUES(2,'cancelled',204884887416870,'checkout','/cancel','4e08e1e7-b4c5-4fd9-935c-4d9f2fa818b3',NULL,1798625370366,NULL);
+INSERT INTO holdfast_saga_signal VALUES(1,'signalled',122623374663364,'checkout','approved','1cbca15e-75f5-40df-8e64-9a1ff2774cb5','null',1798626404504,NULL);
+INSERT INTO holdfast_saga_signal VALUES(2,'cancelled',173199524227356,'checkout','/cancel','1817f7d2-92f7-4c57-8e0b-a9d6d5d3e8f1',NULL,1798626404505,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_schedule" (
   name text primary key,
   last_tick_ms integer not null,
@@ -496,7 +496,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_schedule" (
   input text,
   context text
 );
-INSERT INTO holdfast_saga_schedule VALUES('report',1798625369129,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:27466:22:2bb699f3-9676","isFunction":true}]',NULL,NULL,1798686000000,NULL,1,NULL,NULL,NULL);
+INSERT INTO holdfast_saga_schedule VALUES('report',1798626401731,'0 3 * * *','UTC','report','[{"cron":"0 3 * * *","timezone":"UTC","saga":"report","owner":"host:11810:22:7272379c-17a3","isFunction":true}]',NULL,NULL,1798686000000,NULL,1,NULL,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_saga_runner" (
   name text not null,
   owner text not null,
@@ -505,13 +505,13 @@ CREATE TABLE IF NOT EXISTS "holdfast_saga_runner" (
   primary key (name, owner)
 ) without rowid;
 INSERT INTO holdfast_saga_runner VALUES('checkout','',NULL,'{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_saga_runner VALUES('checkout','host:27466:22:2bb699f3-9676',NULL,'{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_saga_runner VALUES('checkout','host:11810:22:7272379c-17a3',NULL,'{"concurrencyPerWorker":100}');
 INSERT INTO holdfast_saga_runner VALUES('child','',NULL,'{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_saga_runner VALUES('child','host:27466:22:2bb699f3-9676',NULL,'{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_saga_runner VALUES('child','host:11810:22:7272379c-17a3',NULL,'{"concurrencyPerWorker":100}');
 INSERT INTO holdfast_saga_runner VALUES('index','',NULL,'{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
-INSERT INTO holdfast_saga_runner VALUES('index','host:27466:22:2bb699f3-9676',NULL,'{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
+INSERT INTO holdfast_saga_runner VALUES('index','host:11810:22:7272379c-17a3',NULL,'{"concurrencyPerWorker":100,"rate":{"limit":1,"perMs":1000}}');
 INSERT INTO holdfast_saga_runner VALUES('report','','schedule','{"concurrencyPerWorker":100}');
-INSERT INTO holdfast_saga_runner VALUES('report','host:27466:22:2bb699f3-9676','schedule','{"concurrencyPerWorker":100}');
+INSERT INTO holdfast_saga_runner VALUES('report','host:11810:22:7272379c-17a3','schedule','{"concurrencyPerWorker":100}');
 CREATE TABLE IF NOT EXISTS "holdfast_saga_rate_window" (
   rate_key text primary key,
   window_at_ms integer not null,
@@ -541,7 +541,7 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_record" (
   retention_ms integer not null default 0,
   primary key (collection, record_key)
 );
-INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin~AnQLIacq",1798625370351001]]','[["berlin~AnQLIacq",1798625370351001,{"at":"01a2c66d20f0-0000-berlin","value":"soup"}]]',0,20686664205384,66949292010698,1798625370351,0);
+INSERT INTO holdfast_replica_record VALUES('cart','ada','[["berlin~mT05X1RH",1798626404483001]]','[["berlin~mT05X1RH",1798626404483001,{"at":"01a2c67ce883-0000-berlin","value":"soup"}]]',0,20686664205384,64668775558452,1798626404490,0);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_member" (
   replica text primary key,
   is_self integer not null default 0,
@@ -572,10 +572,10 @@ CREATE TABLE IF NOT EXISTS "holdfast_replica_ack" (
   primary key (change_id, replica)
 ) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_replica_epoch" (id text primary key, changes integer not null);
-INSERT INTO holdfast_replica_epoch VALUES('e36caedb-9bab-4645-a4f6-8e19bb8e9ee8',1);
+INSERT INTO holdfast_replica_epoch VALUES('be63c48f-b2b7-4b98-b711-6bb7d06382bf',1);
 CREATE TABLE IF NOT EXISTS "holdfast_replica_sum" (bucket integer primary key, records integer not null, digests integer not null) without rowid;
 CREATE TABLE IF NOT EXISTS "holdfast_replica_change" (leaf integer not null, records integer not null, digest integer not null);
-INSERT INTO holdfast_replica_change VALUES(301,1,978594344138);
+INSERT INTO holdfast_replica_change VALUES(301,1,897101147444);
 CREATE TABLE IF NOT EXISTS "holdfast_audit" (
   id text primary key,
   at_ms integer not null,
@@ -593,15 +593,18 @@ CREATE TABLE IF NOT EXISTS "holdfast_history" (
   at_ms integer not null,
   scope text not null,
   handled integer not null,
+  retried integer not null,
   failed integer not null,
   longest_wait integer not null,
+  backlog integer,
+  counted_by text,
   primary key (scope, at_ms)
 );
-INSERT INTO holdfast_history VALUES(1798625340000,'',4,5,569);
-INSERT INTO holdfast_history VALUES(1798625340000,'inbox/billing/orders',1,2,569);
-INSERT INTO holdfast_history VALUES(1798625340000,'inbox/kitchen/tickets',2,0,0);
-INSERT INTO holdfast_history VALUES(1798625340000,'inbox/mail/orders',0,0,569);
-INSERT INTO holdfast_history VALUES(1798625340000,'saga/checkout',1,3,0);
+INSERT INTO holdfast_history VALUES(1798626360000,'',4,3,2,1706,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798626360000,'inbox/billing/orders',1,1,1,1706,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798626360000,'inbox/kitchen/tickets',2,0,0,0,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798626360000,'inbox/mail/orders',0,0,0,1706,NULL,NULL);
+INSERT INTO holdfast_history VALUES(1798626360000,'saga/checkout',1,2,1,0,NULL,NULL);
 CREATE TABLE IF NOT EXISTS "holdfast_placement" (subject text primary key, value text not null) without rowid;
 CREATE TABLE effect (what text, detail text);
 INSERT INTO effect VALUES('request','');
@@ -617,10 +620,10 @@ INSERT INTO effect VALUES('compensating reserve','');
 INSERT INTO effect VALUES('stuck reserve','');
 INSERT INTO effect VALUES('billing handled','');
 INSERT INTO effect VALUES('completed ship','');
-INSERT INTO effect VALUES('asking cook','["replies","asking~kyu1rr58m","cook"]');
-INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~20mitfzw2u","cook"]');
+INSERT INTO effect VALUES('asking cook','["replies","asking~1rtb1948tu","cook"]');
+INSERT INTO effect VALUES('cancelled cook','["replies","cancelled~1pe6rgug4c","cook"]');
 INSERT INTO effect VALUES('crashed reserve','');
-INSERT INTO effect VALUES('given','{"key":"47dd0d28-4871-8de0-9313-d5bdcb8e90bf","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufkFuUUxJYWNxIiwxNzk4NjI1MzcwMzUxMDAxXV0","id":"7825488622542424286","token":"1798625369955000"}');
+INSERT INTO effect VALUES('given','{"key":"1e7e29f4-5f8f-8614-b802-242598fb2d3b","context":"EtB9RYRIHuKtWhbV.W1siYmVybGlufm1UMDVYMVJIIiwxNzk4NjI2NDA0NDgzMDAxXV0","id":"7825488622542424286","token":"1798626403874000"}');
 DELETE FROM sqlite_sequence;
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox',8);
 INSERT INTO sqlite_sequence VALUES('holdfast_outbox_later',1);

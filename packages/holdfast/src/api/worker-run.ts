@@ -1,5 +1,6 @@
 import type * as v from 'valibot'
-import { HistoryWriter, MINUTE_MS, type WorkTotals } from '../admin/api/history.ts'
+import { MINUTE_MS } from '../admin/api/backlog.ts'
+import { HistoryWriter, type WorkTotals } from '../admin/api/history.ts'
 import { createCleanup } from '../admin/tables/cleanup.ts'
 import { withInfoAsDebug } from '../core/diagnostics/log.ts'
 import { isHoldfastError, isPermanent } from '../core/errors/errors.ts'
@@ -251,7 +252,7 @@ export class WorkerRun {
   #totals(): WorkTotals[] {
     const consumers = this.#messages.consumersWithScopes.map(({ scope, part }) => {
       const { handled, retries, deadLetters } = part.stats()
-      return { part, scope, handled, failed: retries + deadLetters }
+      return { part, scope, handled, retried: retries, failed: deadLetters }
     })
     const kinds = [...(this.#sagas?.countsByKind ?? [])]
     return [

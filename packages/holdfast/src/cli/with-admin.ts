@@ -21,7 +21,7 @@ export function runAs(invocation: Invocation, admin: Admin, request: ActionReque
   return admin.run(request, { actor: actorOf(invocation), dryRun: hasFlag(invocation, 'dry-run') })
 }
 
-/** Describes a result, such as "paused 2 workers". Says so if nothing was changed. */
+/** Describes a result, such as "retired 2 schedules". Says so if nothing was changed. */
 export function describeChange(invocation: Invocation, done: string, count: number, noun: string): string {
   if (count === 0) return `nothing was changed: the command applies to no selected ${noun}`
   return `${hasFlag(invocation, 'dry-run') ? 'would have ' : ''}${done} ${plural(count, noun)}`
@@ -34,20 +34,26 @@ export function describeDetails({ warnings = [], skipped }: ActionReport): strin
   )
 }
 
-/** Runs an action and reports it. Exits with 1 if a selected item was skipped, or if ids have matched nothing. */
+/** Runs an action and reports it. Exits with 1 if a selected item was skipped, or if ids have matched nothing. With `namesOf`, it names each changed item instead of counting them. */
 export function changeCommand(
   invocation: Invocation,
   request: ActionRequest,
   done: string,
   noun: string,
+  namesOf?: (admin: Admin, ids: readonly string[]) => Promise<string[]>,
 ): Promise<Report> {
   return withAdmin(invocation, async (admin) => {
     const report = await runAs(invocation, admin, request)
     const { ids, skipped, warnings } = report
     const isMissed = skipped.length > 0 || (ids.length === 0 && invocation.positionals.length > 0)
+    const names = (await namesOf?.(admin, ids)) ?? []
+    const changes =
+      names.length === 0
+        ? [describeChange(invocation, done, ids.length, noun)]
+        : names.map((name) => `${hasFlag(invocation, 'dry-run') ? 'would have ' : ''}${done} ${name}`)
     return {
       exitCode: isMissed ? EXIT.problem : EXIT.ok,
-      text: [describeChange(invocation, done, ids.length, noun), ...describeDetails(report)],
+      text: [...changes, ...describeDetails(report)],
       data: { count: ids.length, ids, skipped, warnings, dryRun: hasFlag(invocation, 'dry-run') },
     }
   })

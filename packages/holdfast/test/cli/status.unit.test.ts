@@ -10,6 +10,7 @@ const exactly = (value: number) => ({ value, isCapped: false })
 const quiet: Status = {
   kinds: [],
   lags: [],
+  usesMessages: true,
   outboxes: [],
   queueGroups: [],
   retried: [],
@@ -29,9 +30,11 @@ const kind = {
   processes: 1,
   pausedBy: null,
   limits: {},
-  recent: { handled: [], failed: [] },
+  recent: { handled: [], retried: [], failed: [] },
+  backlog: null,
 }
 const busy: Status = {
+  usesMessages: true,
   kinds: [
     {
       ...kind,
@@ -49,7 +52,7 @@ const busy: Status = {
       processes: 0,
       limits: { concurrencyPerWorker: 10, rate: { limit: 5, perMs: 1_000 } },
       counts: { queued: exactly(2), completed: { value: 10_000, isCapped: true } },
-      recent: { handled: [100, 20], failed: [0, 3] },
+      recent: { handled: [100, 20], retried: [4, 0], failed: [0, 3] },
     },
     {
       ...kind,
@@ -164,10 +167,15 @@ consumer kitchen/orders       3      -          -     -        1
 job mail                      2      -     10000+     -        0
 saga trip                     5      1          -  65 s        1
 
-work                     last 30 min         limits
-consumer kitchen/orders  -                   -
-job mail                 120 done, 3 failed  10 per worker, 5 per 1.0 s
-saga trip                -                   -
+work                     last 30 min
+consumer kitchen/orders  -
+job mail                 120 done, 4 retried, 3 failed
+saga trip                -
+
+work                     limits
+consumer kitchen/orders  -
+job mail                 10 per worker, 5 per 1.0 s
+saga trip                -
 
 outbox   backlog  lag   failing  later
 default  12       61 s  1        2

@@ -23,7 +23,7 @@ import type {
   MessageQuery,
   SagaSelection,
 } from './model.ts'
-import type { PageRequest, ScanPosition } from './paging/scan.ts'
+import type { PageRequest } from './paging/scan.ts'
 
 const name = storedName(1_000)
 const field = v.optional(name)
@@ -68,16 +68,25 @@ export const SAGAS: EntriesOf<SagaSelection> = {
   search: field,
 }
 
-const position = v.pipe(
+/** The part and the matches of a search, if any, and then the time and the id of a row. */
+const CURSOR = /^(?:(\d)\/(\d{1,15})\/)?(?:(-?\d{1,15}):(.*))?$/s
+
+const cursor = v.pipe(
   valueThat<string>(
     'the `next` value of the previous page',
-    (text) => v.is(storedName(4_000), text) && /^-?\d{1,15}:/.test(text),
+    (text) => v.is(storedName(4_000), text) && CURSOR.test(text),
   ),
-  v.transform((text): ScanPosition => [Number.parseInt(text, 10), text.slice(text.indexOf(':') + 1)]),
+  v.transform((text): Pick<PageRequest, 'after' | 'progress'> => {
+    const [, part, found, atMs, id = ''] = CURSOR.exec(text) ?? []
+    return {
+      after: atMs === undefined ? undefined : [Number(atMs), id],
+      progress: part === undefined ? undefined : { part: Number(part), found: Number(found) },
+    }
+  }),
 )
 const QuerySchema = v.object({
   filter: v.optional(v.unknown()),
-  after: v.optional(position),
+  after: v.optional(cursor),
   limit: v.optional(count(1, 200), 50),
 })
 
@@ -86,8 +95,11 @@ export function parseQuery<Filter>(
   entries: EntriesOf<Filter>,
   query: { readonly filter?: Filter } | undefined,
 ): [Filter, PageRequest] {
-  const { filter, ...page } = resolveOptions(subject, QuerySchema, query)
-  return [resolveOptions(`${subject}: filter`, v.object(entries as Entries), filter) as Filter, page]
+  const { filter, after, limit } = resolveOptions(subject, QuerySchema, query)
+  return [
+    resolveOptions(`${subject}: filter`, v.object(entries as Entries), filter) as Filter,
+    { ...after, limit },
+  ]
 }
 
 export function parseTextInput(subject: string, text: unknown): string {

@@ -9,6 +9,7 @@ import { DRY_RUN } from '../with-admin.ts'
 const commands: readonly Command[] = [
   listCommand('job', [
     { line: 'holdfast jobs list --key customer-17', does: 'list the jobs of one key' },
+    { line: 'holdfast jobs list --search ada@example.com', does: 'find the jobs that mention an address' },
     { line: 'holdfast jobs list --name send-mail --state retrying', does: 'see why jobs keep failing' },
   ]),
   {

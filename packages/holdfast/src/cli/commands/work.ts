@@ -97,9 +97,21 @@ function pausing(verb: 'pause' | 'resume', summary: string): Command {
     run(invocation) {
       const name = invocation.positionals[0] as string
       const filter = /^(?:inbox|saga)\//.test(name) ? { ids: [name] } : { name }
-      return changeCommand(invocation, { action: `workers.${verb}`, filter }, `${verb}d`, 'worker')
+      return changeCommand(
+        invocation,
+        { action: `workers.${verb}`, filter },
+        `${verb}d`,
+        'kind',
+        namesOfKinds,
+      )
     },
   }
+}
+
+async function namesOfKinds(admin: Admin, ids: readonly string[]): Promise<string[]> {
+  return ((await admin.workers()) ?? [])
+    .filter(({ id }) => ids.includes(id))
+    .map(({ type, name, topic }) => `the ${type} "${name}"${topic === null ? '' : ` of topic "${topic}"`}`)
 }
 
 const CONSUMER_OPTIONS: Command['options'] = {

@@ -11,7 +11,7 @@ export function printSagaList(sagas: readonly ListedSaga[], nowMs: number): stri
       const facts = [
         key !== null && `key ${key}`,
         attempts > 0 && plural(attempts, 'attempt'),
-        durationMs !== null && `took ${printAge(durationMs)}`,
+        durationMs !== null && `${state === 'running' ? 'running for' : 'took'} ${printAge(durationMs)}`,
         dueAtMs !== null && dueAtMs > nowMs && `next in ${printAge(dueAtMs - nowMs)}`,
         inputStart?.text != null && `input ${inputStart.text}`,
       ].filter(Boolean)

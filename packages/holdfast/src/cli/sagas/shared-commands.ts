@@ -1,14 +1,15 @@
 /** The parts that `holdfast jobs` and `holdfast sagas` share. */
+
 import type { ActionRequest } from '../../admin/api/model/actions.ts'
-import { exactReader } from '../../admin/api/paging/reader.ts'
-import { groupSagas } from '../../admin/api/queries/saga-counts.ts'
+import type { SagaSelection } from '../../admin/api/model/sagas.ts'
+import { type BoundedReader, exactReader } from '../../admin/api/paging/reader.ts'
 import { readSagaDetails } from '../../admin/api/queries/saga-details.ts'
-import { listSagas } from '../../admin/api/queries/sagas.ts'
-import { readTypes } from '../../admin/api/queries/work-types.ts'
+import { countSagas, listSagas, listSagasById, searchAllSagas } from '../../admin/api/queries/sagas.ts'
 import { HoldfastError } from '../../core/errors/errors.ts'
 import { printable } from '../../core/text/printable.ts'
 import { actorOf } from '../actor.ts'
-import { type Command, EXIT, hasFlag, type Invocation, type Report } from '../command.ts'
+import { usageError } from '../cli-error.ts'
+import { type Command, EXIT, hasFlag, type Invocation, type Report, textValue } from '../command.ts'
 import { printCauses } from '../error-text.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
 import { readLimit } from '../whole-number.ts'
@@ -33,32 +34,49 @@ export function listCommand(noun: Noun, examples: Command['examples']): Command 
     options: {
       ...STORE_OPTIONS,
       ...filterOptions(noun),
+      search: {
+        type: 'string',
+        value: 'TEXT',
+        summary: `find TEXT in the id, key, error or input of all ${noun}s`,
+      },
       limit: { type: 'string', value: 'N', summary: `show at most N ${noun}s; default 50` },
     },
     examples,
     run(invocation) {
       const filter = readSagaFilter(invocation, noun)
+      const search = textValue(invocation, 'search')
+      if (search === '') throw usageError('--search needs a text')
       const limit = readLimit(invocation, 50)
       return withStore(invocation, async ({ store }) => {
         const reader = await exactReader(store)
-        const sagas = await listSagas(reader, filter, limit)
-        const all = (await groupSagas(reader)).groups
-        const typeOf = await readTypes(
+        const { sagas, groups, note } = await (search === undefined ? readList : readMatches)(
           reader,
-          all.map(({ name }) => name),
+          { ...filter, ...(search && { search }) },
+          limit,
         )
-        const groups = all.filter(
-          ({ name }) => name === (filter.name ?? name) && (filter.types?.includes(typeOf(name)) ?? true),
-        )
-        const head = printSagaCounts(groups, noun)
+        const head = [printSagaCounts(groups, noun), ...(note === null ? [] : [note])]
         return {
           exitCode: EXIT.ok,
-          text: sagas.length === 0 ? [head] : [head, '', ...printSagaList(sagas, reader.nowMs)],
-          data: { [`${noun}s`]: sagas, groups },
+          text: sagas.length === 0 ? head : [...head, '', ...printSagaList(sagas, reader.nowMs)],
+          data: { [`${noun}s`]: sagas, groups, ...(note !== null && { note }) },
         }
       })
     },
   }
+}
+
+async function readList(reader: BoundedReader, filter: SagaSelection, limit: number) {
+  return {
+    sagas: await listSagas(reader, filter, limit),
+    groups: await countSagas(reader, filter),
+    note: null,
+  }
+}
+
+async function readMatches(reader: BoundedReader, filter: SagaSelection, limit: number) {
+  const { ids, note } = await searchAllSagas(reader, filter)
+  const shown = ids.slice(0, limit).map((id) => ({ id }))
+  return { sagas: await listSagasById(reader, shown), groups: await countSagas(reader, { ids }), note }
 }
 
 export function showSaga(invocation: Invocation): Promise<Report> {

@@ -1,5 +1,5 @@
 import stringWidth from 'string-width'
-import { describeLimits, lagsOf } from '../../admin/api/model/kinds.ts'
+import { describeLimits, describeTrend, lagsOf } from '../../admin/api/model/kinds.ts'
 import type { Count, KindView, Lag } from '../../admin/api/model.ts'
 import { printAge } from '../../core/text/print-age.ts'
 import { SAGA_STATES } from '../../workflows/saga/journal/states.ts'
@@ -17,19 +17,14 @@ interface Column {
 /** Prints a row for each kind. Empty columns are left out, and those that do not fit continue in a further table. */
 export function printKinds(kinds: readonly KindView[], lags: readonly Lag[]): string[] {
   if (kinds.length === 0) return []
-  const sum = (values: readonly number[]) => values.reduce((total, value) => total + value, 0)
   const counts = SAGA_STATES.map(
     (state): Column => ({ title: state, cell: (kind) => printCount(kind.counts[state]) }),
   )
   const others: Column[] = [
     { title: 'lag', cell: (kind) => lagsOf(kind, lags).map(({ lagMs }) => printAge(lagMs))[0] ?? NOTHING },
     { title: 'workers', cell: ({ processes, pausedBy }) => (pausedBy === null ? `${processes}` : 'paused') },
-    {
-      title: 'last 30 min',
-      isText: true,
-      cell: ({ recent: { handled, failed } }) =>
-        sum([...handled, ...failed]) === 0 ? NOTHING : `${sum(handled)} done, ${sum(failed)} failed`,
-    },
+    { title: 'backlog', isText: true, cell: printBacklog },
+    { title: 'last 30 min', isText: true, cell: printRecent },
     { title: 'limits', isText: true, cell: (kind) => describeLimits(kind, printAge).join(', ') || NOTHING },
   ]
   const tables: Column[][] = [[]]
@@ -53,6 +48,20 @@ function printTable(kinds: readonly KindView[], columns: readonly Column[]): str
     ],
     columns.flatMap(({ isText }, i) => (isText ? [] : i + 1)),
   )
+}
+
+function printBacklog({ backlog }: KindView): string {
+  return backlog === null
+    ? NOTHING
+    : [printCount(backlog.count), describeTrend(backlog, printAge)].filter(Boolean).join(', ')
+}
+
+function printRecent({ recent: { handled, retried, failed } }: KindView): string {
+  const totals = Object.entries({ done: handled, retried, failed }).map(([word, minutes]) => ({
+    word,
+    total: minutes.reduce((sum, n) => sum + n, 0),
+  }))
+  return totals.flatMap(({ word, total }) => (total === 0 ? [] : `${total} ${word}`)).join(', ') || NOTHING
 }
 
 function printCount(count: Count | undefined): string {

@@ -36,7 +36,7 @@ export function printStatus(
     warningsOf(status).map((text) => `WARNING: ${text}`),
     printKinds(kinds, status.lags),
     section(
-      'outbox: empty',
+      status.usesMessages ? 'outbox: empty' : '',
       ['outbox', 'backlog', 'lag', 'failing', 'later'],
       outboxes.map(({ name, ready, blocked, delayed, failing, oldestAgeMs }) => {
         const backlog = ready.value + blocked.value

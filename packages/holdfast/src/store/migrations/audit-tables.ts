@@ -4,6 +4,7 @@ import type { Ddl } from './ddl.ts'
  * The audit log, with one row per operator action (see src/admin/api/actions/audit.ts).
  *
  * `history` has the figures of one minute for one kind of work (src/admin/api/history.ts). `longest_wait` is the lag in milliseconds.
+ * `counted_by` is set by the process that counts the `backlog` of that minute (src/admin/api/backlog.ts).
  */
 export const auditTables: Ddl = ({ table, index }, { bigint }) => [
   `create table ${table('audit')} (
@@ -24,8 +25,11 @@ export const auditTables: Ddl = ({ table, index }, { bigint }) => [
   at_ms ${bigint} not null,
   scope text not null,
   handled ${bigint} not null,
+  retried ${bigint} not null,
   failed ${bigint} not null,
   longest_wait ${bigint} not null,
+  backlog ${bigint},
+  counted_by text,
   primary key (scope, at_ms)
 )`,
   `create index ${index('history_expiry')} on ${table('history')} (at_ms)`,

@@ -75,7 +75,13 @@ describe.each(inThisRun(storeKinds))('operations on dead letters on %s', (kind) 
     ])
     expect(await operations.deadLetters({ filter: { search: '<5>' } })).toMatchObject({
       items: [],
-      note: 'Searched only the newest 10,000 rows.',
+      note: 'The search has not reached its end.',
+    })
+    const after = (await operations.deadLetters({ filter: { search: '<5>' } }))?.next as string
+    expect(await operations.deadLetters({ filter: { search: '<5>' }, after })).toMatchObject({
+      total: exactly(1),
+      next: null,
+      note: null,
     })
     const plan = await operations.plan({ action: 'dead-letters.purge', filter: { cause: 'common' } }, ANN)
     expect(plan.count).toEqual(many)

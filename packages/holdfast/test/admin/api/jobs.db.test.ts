@@ -202,7 +202,7 @@ describe.each(inThisRun(storeKinds))('jobs for operators on %s', (kind) => {
     for (const search of ['acme', id])
       expect(await admin.sagas({ filter: { search } })).toMatchObject({
         items: [{ id }],
-        note: expect.stringContaining('only the newest'),
+        note: expect.stringContaining('has not reached its end'),
       })
   })
 

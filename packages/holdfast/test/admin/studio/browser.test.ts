@@ -309,7 +309,7 @@ describe('actions', () => {
   it('retries the dead letter for which an order waits', async () => {
     const [id] = night.orders.withoutCourier
     await open('work?waitsFor=reply')
-    await button('Cancel').waitFor()
+    await button('Cancel all matching sagas').waitFor()
     expect(await button('Signal').count()).toBe(0)
     await findOrder(id)
     await page.getByRole('heading', { name: 'The command of step "courier" is a dead letter' }).waitFor()
@@ -352,7 +352,7 @@ describe('actions', () => {
     ['dead-letters?topic=dispatch', 'Retry', 2, 'dead letters', 'withoutCourier', 'delivered'],
   ] as const)('acts on all that match %s: %s', async (route, verb, count, noun, kind, status) => {
     await open(route)
-    await button(verb).click()
+    await button(verb === 'Cancel' ? `Cancel all matching ${noun}` : verb).click()
     await confirm(`${verb} ${count} ${noun}`, count)
     for (const id of night.orders[kind]) await expectOrder(id, status)
   })
@@ -513,7 +513,7 @@ describe('jobs', () => {
   it('leads from a count to its list, and runs a delayed job now', async () => {
     const { worker, later } = await openJobs()
     await region('Work')
-      .getByRole('row', { name: /mail job · 3 at once.* 1 handled, 2 failed/ })
+      .getByRole('row', { name: /mail job · 3 at once.* 1 handled, 1 retried, 1 failed/ })
       .waitFor()
     await follow('1 scheduled in mail')
     const row = page.getByRole('row', { name: /mail-3 Scheduled cy {"to":"cy"}.* in \d+ min/ })
@@ -525,7 +525,7 @@ describe('jobs', () => {
 
   it('finds the job of a customer, and shows each attempt before the folded stack', async () => {
     await openJobs()
-    await page.getByLabel('Find an order id').fill('acme')
+    await page.getByLabel('Find a job').fill('acme')
     await page.keyboard.press('Enter')
     await follow('mail-1')
     for (const attempt of [1, 2]) await region('Attempts').getByText(`Mailbox ${attempt} is full`).waitFor()
@@ -538,7 +538,13 @@ describe('jobs', () => {
     const { hf } = await openJobs()
     await region('Work').getByRole('link', { name: /^mail/ }).click()
     await region('Gave up').getByText('mailbox 2 is full').waitFor()
-    await expect.poll(() => page.locator('.plot svg').count()).toBe(3)
+    await expect.poll(() => page.locator('.plot canvas').count()).toBe(4)
+    expect((await page.getByRole('navigation').innerText()).match(/[A-Z][a-z ]*[a-z]/g)).toEqual([
+      'Now',
+      'Jobs',
+      'Schedules',
+      'Audit log',
+    ])
     await see('3 of 3 jobs')
     expect(await page.locator('.problem').count()).toBe(1)
     await button('Pause').click()
@@ -547,6 +553,28 @@ describe('jobs', () => {
     await button('Resume').click()
     await confirm('Resume 1 kind')
     await button('Pause').waitFor()
+  })
+
+  it('says when a backlog will be gone, and shows the value under the pointer', async () => {
+    const { hf } = await openJobs()
+    await hf.transaction(async (tx) => {
+      await tx.execute('delete from holdfast_history')
+      const last = Math.floor(Date.now() / 60_000)
+      for (let ago = 0; ago <= 30; ago++)
+        for (const scope of ['', 'saga/mail'])
+          await tx.execute(sql`insert into holdfast_history (at_ms, scope, handled, retried, failed, longest_wait, backlog)
+            values (${(last - ago) * 60_000}, ${scope}, 1000, 0, 0, 0, ${50_000 + 1_000 * ago})`)
+    })
+    await region('Work')
+      .getByRole('row', { name: /mail.*↓ 50,000 gone in 50 min/ })
+      .getByRole('link', { name: /^mail/ })
+      .click()
+    await see('The backlog of 50,000 will be gone in 50 min at the present rate.')
+    await page
+      .locator('.plot .u-over')
+      .first()
+      .hover({ position: { x: 1, y: 20 } })
+    await see(/^80,000 at \d\d:\d\d$/)
   })
 
   it('shows a schedule without the word saga, and pauses, resumes and runs it', async () => {

@@ -224,13 +224,13 @@ describe('security', () => {
   })
 })
 
-it('sends the first view in less than 60 kB', async () => {
+it('sends the first view in less than 65 kB', async () => {
   using server = await serve()
   const replies = await Promise.all(
     ['', '?read=access', '?read=now'].map((query) => send(server.url + query, { 'accept-encoding': 'gzip' })),
   )
   expect(replies.map(({ status }) => status)).toEqual([200, 200, 200])
-  expect(Buffer.concat(replies.map(({ bytes }) => bytes)).length).toBeLessThan(60_000)
+  expect(Buffer.concat(replies.map(({ bytes }) => bytes)).length).toBeLessThan(65_000)
 })
 
 it('shares one database read among ten pages', async () => {

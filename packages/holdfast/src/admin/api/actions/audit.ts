@@ -17,7 +17,8 @@ import { encodeSagaValue } from '../../../workflows/saga/journal/value.ts'
 import type { AuditEntry, Content, ItemResult, Page, Totals } from '../model.ts'
 import { limited, toContent } from '../paging/content.ts'
 import type { BoundedReader } from '../paging/reader.ts'
-import { type PageRequest, type PositionedRow, readPage } from '../paging/scan.ts'
+import type { PageRequest, PositionedRow } from '../paging/scan.ts'
+import { readPage } from '../paging/search.ts'
 
 export const PLAN_MS = 3_600_000
 const KEPT_MS = 90 * 86_400_000

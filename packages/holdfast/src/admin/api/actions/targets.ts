@@ -31,7 +31,8 @@ import type {
   SagaState,
 } from '../model.ts'
 import { allOf, type BoundedReader, type Context } from '../paging/reader.ts'
-import { applySearch, type PageRequest, type PositionedRow, readRows, type Scan } from '../paging/scan.ts'
+import { type PageRequest, type PositionedRow, readRows, type Scan } from '../paging/scan.ts'
+import { applySearch } from '../paging/search.ts'
 import { labelDeadLetters, scanDeadLetters } from '../queries/dead-letters.ts'
 import { selectHolders } from '../queries/locks.ts'
 import { isSelected, scanSagas } from '../queries/sagas.ts'

@@ -2,7 +2,7 @@
 import type { AuditEntry } from './actions.ts'
 import type { Lag } from './lag.ts'
 import type { WorkType } from './sagas.ts'
-import type { WorkerView } from './work.ts'
+import type { Backlog, WorkerView } from './work.ts'
 
 /** What one item of each type is called. */
 export const NOUNS: Readonly<Record<WorkType, string>> = { job: 'job', saga: 'saga', schedule: 'run' }
@@ -32,6 +32,16 @@ export function describeLimits({ limits }: WorkerView, printDuration: (ms: numbe
     rate !== undefined && `${rate.limit} per ${printDuration(rate.perMs)}`,
     ratePerKey !== undefined && `${ratePerKey.limit} per ${printDuration(ratePerKey.perMs)} and key`,
   ].filter((phrase) => phrase !== false)
+}
+
+/** Returns where a backlog is heading, such as `gone in 12 min`. Returns undefined if that is not known yet. */
+export function describeTrend(
+  { changePerMinute, clearedInMs }: Backlog,
+  printDuration: (ms: number) => string,
+): string | undefined {
+  if (clearedInMs !== null) return `gone in ${printDuration(clearedInMs)}`
+  if (changePerMinute === null) return undefined
+  return changePerMinute > 0 ? 'growing' : 'unchanged'
 }
 
 /** Returns the action and the filter of an audit entry for people. The actions of sagas also serve jobs, and so do the ids of kinds. */

@@ -13,8 +13,9 @@ export interface Paging {
 
 export interface Page<Item> {
   readonly items: readonly Item[]
+  /** Null on the last page. A page of a search can be empty, and still have a next one. */
   readonly next: string | null
-  /** The number of matches on all pages together. */
+  /** The number of matches on all pages together. Until a search has reached its end, it is capped at those found so far. */
   readonly total: Count
   /** A notice for the operator if only some rows were searched, otherwise null. */
   readonly note: string | null

@@ -30,6 +30,10 @@ export interface Now extends DeliveryOverview {
   } | null
   /** Whether a worker of this store has ever had a saga in its list. Jobs and schedules do not count. */
   readonly usesSagas: boolean
+  /** Whether this store has had an event, a consumer or a broker. */
+  readonly usesMessages: boolean
+  /** Whether this store has a lock or a fence, or the option `locks` is set. */
+  readonly usesLocks: boolean
   /** Whether this store has coordinated a two-phase commit, or has taken part in one. */
   readonly usesTwoPhase: boolean
   /** Whether this store has been a replica. */

@@ -31,8 +31,9 @@ export interface SagaSelection {
   /** The minimum time since the start of the saga. Default: any age. */
   readonly olderThanMs?: number
   /**
-   * Text to find in the id, key, reason or input. The other filters apply first, and only the newest 10,000
-   * remaining rows are searched, or 2,500 with `redact`. An exact id or key is found in older rows too. Default: none.
+   * Text to find in the id, key, reason or input. The other filters apply first. A list has exact ids and keys first, then failed,
+   * stuck and retrying work, and then the rest. One page searches at most 10,000 rows of each, or 2,500 with `redact`, and its
+   * `next` continues the search. An action searches only the oldest rows. Default: none.
    */
   readonly search?: string
 }
@@ -60,7 +61,10 @@ export interface SagaSummary {
   readonly problem: string | null
   /** The number of attempts that have begun. For a saga, those of the last call that has had a failure. */
   readonly attempts: number
-  /** How long a job's last attempt took, or a saga from its start to its end. Null until it has ended. */
+  /**
+   * For how long the attempt of a running job has run, or how long the last attempt of an ended job took. For a saga, the time
+   * from its start to its end. Otherwise null.
+   */
   readonly durationMs: number | null
   readonly startedAtMs: number
   readonly endedAtMs: number | null

@@ -63,7 +63,20 @@ export interface KindView extends WorkerView {
    */
   readonly counts: Readonly<Partial<Record<SagaState, Count>>>
   /** One number for each of the last 30 minutes, oldest first. See `History`. */
-  readonly recent: Readonly<Record<'handled' | 'failed', readonly number[]>>
+  readonly recent: Readonly<Record<'handled' | 'retried' | 'failed', readonly number[]>>
+  /** Null if the workers keep up, or if none has counted in the last three minutes. */
+  readonly backlog: Backlog | null
+}
+
+/** The work of one kind that is due or waits for a retry. One worker of the store counts it at the end of each minute. */
+export interface Backlog {
+  /** Exact up to 1,000,000. */
+  readonly count: Count
+  readonly countedAtMs: number
+  /** Negative if the backlog shrinks. An average over at most five minutes. Null until there are two exact counts. */
+  readonly changePerMinute: number | null
+  /** How long after the count the backlog will be gone at this rate. Null unless it shrinks. */
+  readonly clearedInMs: number | null
 }
 
 export interface HistoryQuery {
@@ -120,10 +133,14 @@ export interface History {
     readonly atMs: number
     /** Handled messages, and completed jobs and sagas. */
     readonly handled: number
-    /** Attempts that failed and were retried, and work that failed or became stuck. */
+    /** Attempts that failed and were retried. */
+    readonly retried: number
+    /** Dead letters, and jobs and sagas that failed or became stuck. */
     readonly failed: number
     /** For how long the oldest message, job or saga had been due in the database. Null if no worker ran. */
     readonly lagMs: number | null
+    /** The work that was due or waited for a retry at the end of the minute. Null if no worker has counted. See `Backlog`. */
+    readonly backlog: number | null
   }[]
   readonly nowMs: number
 }

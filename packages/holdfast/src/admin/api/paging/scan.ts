@@ -5,8 +5,7 @@
  */
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { ContentOrigin, Page } from '../model.ts'
-import { CONTENT_BYTES_MAX, redactText, TOO_LARGE, toContent } from './content.ts'
-import { allOf, type BoundedReader, bytewise, countRows, unionOf } from './reader.ts'
+import { allOf, type BoundedReader, countRows, unionOf } from './reader.ts'
 
 export type ScanPosition = readonly [atMs: number, id: string]
 
@@ -27,12 +26,16 @@ export interface Scan {
   readonly search?: TextSearch | undefined
 }
 
-interface TextSearch {
+export interface TextSearch {
   readonly text: string
   /** The columns that are searched without redaction. */
   readonly plain: readonly string[]
-  /** The index ranges in which one of `plain` equals the text. They also find the rows beyond the limit of the search. */
+  /** Those of `plain` that have an index. */
+  readonly keys?: readonly string[]
+  /** The index ranges in which one of `keys` equals the text. A list shows their rows first. */
   readonly exact?: readonly Sql[]
+  /** Divides the ranges of the scan into the parts that a list searches one after another. Default: one part. */
+  readonly parts?: readonly (readonly Sql[])[]
   /** Selects the headline of the row's error. */
   readonly error: Sql
   /** The columns that `error` reads. */
@@ -46,6 +49,8 @@ interface TextSearch {
 export interface PageRequest {
   readonly after?: ScanPosition | undefined
   readonly limit: number
+  /** Only for a search: the part in which it continues, and the number of matches on earlier pages. */
+  readonly progress?: { readonly part: number; readonly found: number } | undefined
 }
 
 export interface PositionedRow {
@@ -55,29 +60,26 @@ export interface PositionedRow {
 
 /** The maximum number of SELECTs in one UNION. SQLite allows 500, and each SELECT adds planning time. */
 export const RANGES_MAX = 200
-const SEARCH_BYTES_MAX = 16 * 1024 * 1024
-/** `redact` runs on each searched row, and blocks the application's event loop while it runs. */
-const REDACTED_SEARCH_MAX = 2_500
 
-function positionOf({ at_ms, id }: PositionedRow): ScanPosition {
+export function positionOf({ at_ms, id }: PositionedRow): ScanPosition {
   return [Number(at_ms), id]
 }
 
-export async function readPage<Row extends PositionedRow>(
+/** Reads one page of a scan without a search. search.ts has `readPage`, which takes any scan. */
+export async function readPlainPage<Row extends PositionedRow>(
   reader: BoundedReader,
-  given: Scan,
+  scan: Scan,
   columns: Sql,
   { after, limit }: PageRequest,
 ): Promise<Page<Row>> {
-  const { scan, note, matches } = await applySearch(reader, given, { after, limit: limit + 1 })
   const rows = await readRows<Row>(reader, scan, columns, { after, limit: limit + 1 })
   const last = rows.length > limit ? rows[limit - 1] : undefined
-  const known = matches ?? (after === undefined && last === undefined ? rows.length : undefined)
+  const isWhole = after === undefined && last === undefined
   return {
     items: rows.slice(0, limit),
     next: last === undefined ? null : positionOf(last).join(':'),
-    total: known === undefined ? await countScan(reader, scan) : { value: known, isCapped: false },
-    note,
+    total: isWhole ? { value: rows.length, isCapped: false } : await countScan(reader, scan),
+    note: null,
     nowMs: reader.nowMs,
   }
 }
@@ -99,92 +101,7 @@ async function countScan(reader: BoundedReader, scan: Scan) {
   )
 }
 
-/**
- * Searches the first `maxCount` rows, and returns a `Scan` of the matches. If `redact` is set, the text is
- * redacted first and searched in this process. Searching the raw text would let an operator guess a secret
- * from the results or the response time.
- */
-export async function applySearch(
-  reader: BoundedReader,
-  scan: Scan,
-  page?: PageRequest,
-): Promise<{ scan: Scan; note: string | null; matches?: number }> {
-  const { store, redact } = reader
-  const maxCount = redact === undefined ? reader.maxCount : Math.min(reader.maxCount, REDACTED_SEARCH_MAX)
-  if (scan.search === undefined || scan.ranges.length === 0) return { scan, note: null }
-  const { text, plain, exact = [], error, errorColumns, kind, name } = scan.search
-  const words = sql.join(
-    plain.map((one) => sql`coalesce(${sql.raw(one)}, '')`),
-    " || ' ' || ",
-  )
-  // The expressions stay outside the ranges, because each copy would be planned again.
-  const columns = sql.names(
-    [...new Set([...plain, ...errorColumns, name, kind])].filter((one) => one !== 'id'),
-  )
-  const first = sql`select id, at_ms, ${words} as words, coalesce(${error}, '') as headline, ${sql.raw(`${name} as origin, ${kind} as body`)}
-    from (${merged(scan, columns, { limit: maxCount + 1 })}) as s`
-  const isSkipped = sql`(octet_length(body) > ${CONTENT_BYTES_MAX} or bytes > ${SEARCH_BYTES_MAX})`
-  const find = sql.raw(store.dialect.name === 'postgres' ? 'strpos' : 'instr')
-  const lower = (value: Sql) => sql`lower(${/^\p{ASCII}*$/u.test(text) ? bytewise(store, value) : value})`
-  const content = sql`words || ' ' || headline || ' ' || coalesce(body, '')`
-  const mayMatch = sql`case when n > ${maxCount} or ${isSkipped} then true else ${find}(${lower(content)}, ${lower(sql`cast(${text} as text)`)}) > 0 end`
-  const rows = await store.read<
-    PositionedRow & {
-      n: unknown
-      words: string
-      headline: string
-      origin: string
-      body: string | null
-    }
-  >(
-    sql`select id, at_ms, n, words, headline, origin, case when ${isSkipped} then ${TOO_LARGE} else ${sql.raw(redact ? 'body' : 'null')} end as body
-      from (select *, row_number() over w as n, sum(case when octet_length(body) <= ${CONTENT_BYTES_MAX} then octet_length(body) end) over w as bytes
-        from (${first}) as searched window w as (rows unbounded preceding)) as sized
-      where ${allOf(redact === undefined && mayMatch)}`,
-  )
-  const needle = text.toLowerCase()
-  const has = (within: string | null) => within?.toLowerCase().includes(needle)
-  const searched = rows.filter(({ n }) => Number(n) <= maxCount)
-  const near = searched.filter(
-    ({ words, headline, origin, body }) =>
-      (redact === undefined && body !== TOO_LARGE) || // already matched in SQL
-      has(words) ||
-      (headline !== '' && has(redactText(reader, headline, { kind: 'error', name: origin }))) ||
-      (body !== null && has(toContent(reader, body, { kind, name: origin }).text)),
-  )
-  const isPartial = searched.length < rows.length
-  const exactly = await readRows(reader, { ...scan, ranges: isPartial ? exact : [] }, sql`1 as one`, {
-    limit: maxCount,
-  })
-  const matches = [...new Map([...near, ...exactly].map((row) => [row.id, row])).values()]
-  const ids = matches.map(({ id }) => id)
-  const skipped = searched.filter(({ body }) => body === TOO_LARGE).length
-  const notes = [
-    isPartial &&
-      `Searched only the ${scan.isOldestFirst ? 'oldest' : 'newest'} ${maxCount.toLocaleString('en')} rows.`,
-    isPartial && exact.length > 0 && 'Of the others, only exact ids and keys were found.',
-    skipped > 0 &&
-      `Rows whose ${kind} exceeded the size limit of the search: ${skipped.toLocaleString('en')}.`,
-  ]
-  const ranges =
-    ids.length === 0 ? [] : [store.dialect.isOneOf(sql`id`, 'text', page ? idsForPage(matches, page) : ids)]
-  return {
-    scan: { ...scan, ranges, lead: undefined, untilMs: undefined, search: undefined },
-    note: notes.filter(Boolean).join(' ') || null,
-    matches: ids.length,
-  }
-}
-
-/** Returns the ids for one page. Falls back to all ids if the cursor `after` is not among the matches. */
-function idsForPage(matches: readonly PositionedRow[], { after, limit }: PageRequest): readonly string[] {
-  const start =
-    after === undefined
-      ? 0
-      : matches.findIndex(({ id, at_ms }) => id === after[1] && Number(at_ms) === after[0])
-  return (start < 0 ? matches : matches.slice(start, start + limit + 1)).map(({ id }) => id)
-}
-
-function merged(scan: Scan, columns: Sql, page: PageRequest): Sql {
+export function merged(scan: Scan, columns: Sql, page: PageRequest): Sql {
   const parts = selects(scan, columns, page)
   if (parts.length === 1) return parts[0] as Sql
   return sql`select * from (${unionOf(parts)}) as merged order by ${orderByColumns(scan, ['at_ms', 'id'])} limit ${page.limit}`

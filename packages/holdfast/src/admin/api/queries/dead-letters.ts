@@ -4,7 +4,8 @@ import type { DeadLetterDetails, DeadLetterSummary, DeadLetterViewFilter, Page }
 import { limited, type MessageContent, messageContent, toErrorView, toReason } from '../paging/content.ts'
 import { findKeys } from '../paging/groups.ts'
 import { allOf, type BoundedReader, numberOrNull } from '../paging/reader.ts'
-import { type PageRequest, type PositionedRow, readPage, type Scan } from '../paging/scan.ts'
+import type { PageRequest, PositionedRow, Scan } from '../paging/scan.ts'
+import { readPage } from '../paging/search.ts'
 
 /** The columns of a `SummaryRow`, without `id`. */
 export const SUMMARY = sql`source, topic, message_key, message_id, cause, coalesce(error, reason) as error,

@@ -6,11 +6,16 @@ import { type BoundedReader, type Context, exactReader } from '../paging/reader.
 import { listDeadLetters } from './dead-letters.ts'
 import { listLocks } from './locks.ts'
 import { listMessages } from './messages.ts'
-import { findSagaIds, listSagasById, searchNewest } from './sagas.ts'
+import { findSagaIds, listSagasById, searchNewest, TROUBLED } from './sagas.ts'
 
 const PAGE = { limit: 20 }
-/** The row limit of each text search. It is low because `find` runs many searches in one request. */
+/** The row limit of a text search, except for work in trouble. It is low because `find` runs many searches in one request. */
 const SEARCHED_MAX = 1_000
+
+/** The states that are searched after those in trouble: first unfinished work, then ended work. */
+const OTHERS = [SAGA_STATES.filter(isInFlight), ENDED_STATES].map((states) =>
+  states.filter((state) => !TROUBLED.includes(state)),
+)
 
 /** Implements the studio's search box. Skips unreadable tables and reports them in `notes`. */
 export async function find(context: Context, search: string): Promise<FoundItems> {
@@ -39,12 +44,13 @@ export async function find(context: Context, search: string): Promise<FoundItems
     ])
     const near = await collect(
       'inputs and errors',
-      async (reader) => [
-        await searchNewest(few(reader), search, ['stuck'], PAGE),
-        await searchNewest(few(reader), search, SAGA_STATES.filter(isInFlight), PAGE),
-        await searchNewest(few(reader), search, ENDED_STATES, PAGE),
-      ],
-      'All exact ids and keys were searched, but only some of the inputs and errors. Open a list to search more of them.',
+      async (reader) => {
+        const pages = []
+        for (const state of TROUBLED) pages.push(await searchNewest(reader, search, [state], PAGE))
+        for (const states of OTHERS) pages.push(await searchNewest(few(reader), search, states, PAGE))
+        return pages
+      },
+      'All exact ids and keys were searched, but only some of the inputs and errors. Open the list to search all of them.',
     )
     const sagas = firstOf([...exact, ...near])
     return context.read((reader) => listSagasById(reader, sagas)).catch(unreadable('jobs'))

@@ -34,7 +34,7 @@ export async function readKinds(reader: BoundedReader): Promise<KindView[]> {
     all.map(({ id }) => id),
   )
   return all
-    .map((kind) => ({ ...kind, counts: counts.get(kind.id) ?? {}, recent: recentOf(kind.id) }))
+    .map((kind) => ({ ...kind, counts: counts.get(kind.id) ?? {}, ...recentOf(kind.id) }))
     .sort((a, b) => a.name.localeCompare(b.name, 'en'))
 }
 

@@ -28,7 +28,7 @@ import { START_REQUESTS } from './missing-code.ts'
 import { sagasChecked, UNFINISHED } from './saga-counts.ts'
 import { summarizeSagas } from './saga-summaries.ts'
 import { readWatchedSchedules } from './schedules.ts'
-import { readTwoPhase } from './two-phase.ts'
+import { readPrepared, readTwoPhase } from './two-phase.ts'
 import { REQUESTED, readTopics } from './unattended.ts'
 import { readTypes } from './work-types.ts'
 import { readPausedScopes } from './workers.ts'
@@ -97,17 +97,30 @@ async function ofOutboxes(reader: BoundedReader): Promise<Lag[]> {
     columns: BLOCKED.columns.toReversed(),
   })
   const blocked = new Map<string, Lag>()
-  for (const { name, partition_no } of keys) {
-    const [first] = await store.read<{ published_at_ms: unknown; topic: string; error: string | null }>(
-      sql`select published_at_ms, topic, error from ${store.table('outbox_parked')}
-        where partition_no = ${Number(partition_no)} and name = ${name} order by sequence limit 1`,
-    )
-    const lagMs = nowMs - Number(first?.published_at_ms)
-    if (first === undefined || lagMs <= (blocked.get(name)?.lagMs ?? 0)) continue
-    const why = `The broker refuses a message: ${toReason(reader, first.error ?? 'no reason is recorded', first.topic)}`
+  for (const { name, published_at_ms, topic, error } of await readFirstBlocked(reader, keys)) {
+    const lagMs = nowMs - Number(published_at_ms)
+    if (topic === null || lagMs <= (blocked.get(name)?.lagMs ?? 0)) continue
+    const why = `The broker refuses a message: ${toReason(reader, error ?? 'no reason is recorded', topic)}`
     blocked.set(name, lagOf('outbox', name, lagMs, why, { messages: 'blocked', isFailing: true }))
   }
   return [...lags, ...blocked.values()]
+}
+
+/** Returns the first parked message of each partition. Its fields are null if it has none. */
+async function readFirstBlocked(
+  reader: BoundedReader,
+  keys: readonly Readonly<Record<'name' | 'partition_no', string>>[],
+) {
+  if (keys.length === 0) return []
+  const { store } = reader
+  // A scalar subquery can return only one column.
+  const columns = ['published_at_ms', 'topic', 'error'].map(
+    (column) => sql`(select ${sql.raw(column)} from ${store.table('outbox_parked')} as p
+      where p.partition_no = g.partition_no and p.name = g.name order by p.sequence limit 1) as ${sql.raw(column)}`,
+  )
+  return store.read<{ name: string; published_at_ms: unknown; topic: string | null; error: string | null }>(
+    sql`select g.name, ${sql.join(columns)} from ${keyRows(reader, ['name', 'partition_no'], keys)}`,
+  )
 }
 
 async function ofQueue(reader: BoundedReader): Promise<Lag[]> {
@@ -130,31 +143,28 @@ async function ofQueue(reader: BoundedReader): Promise<Lag[]> {
 async function ofParked(reader: BoundedReader): Promise<Lag[]> {
   const { store, maxCount } = reader
   const { groups } = await countGroups(reader, PARKED)
-  const lags: Lag[] = []
-  for (const {
-    key: { scope, topic },
-    oldestAgeMs,
-  } of mergeGroups(reader, groups, ['scope', 'topic'])) {
-    const partitions = groups.flatMap(({ key }) =>
-      key.scope === scope && key.topic === topic ? Number(key.partition_no) : [],
-    )
-    const [failed] = await store.read<{ error: string }>(
-      sql`select error from (select error from ${store.table('inbox_parked')}
-          where ${store.dialect.isOneOf(sql`partition_no`, 'integer', partitions)} and scope = ${scope} and topic = ${topic} limit ${maxCount}
-        ) as parked where error is not null limit 1`,
-    )
-    const why = failed
-      ? `The handler has failed and is retried: ${toReason(reader, failed.error, topic)}`
+  if (groups.length === 0) return []
+  const partitions = groups.map(({ key }) => key)
+  const consumers = mergeGroups(reader, groups, ['scope', 'topic'])
+  const partitionsPerConsumer = groups.length / consumers.length
+  const errors = await store.read<{ scope: string; topic: string; error: string | null }>(
+    sql`select g.scope, g.topic, (select error from (select error from ${store.table('inbox_parked')} as p
+        where p.partition_no = g.partition_no and p.scope = g.scope and p.topic = g.topic limit ${Math.ceil(maxCount / partitionsPerConsumer)}
+      ) as parked where error is not null limit 1) as error from ${keyRows(reader, PARKED.columns, partitions)}`,
+  )
+  return consumers.map(({ key: { scope, topic }, oldestAgeMs }) => {
+    const error = errors.find(
+      (row) => row.scope === scope && row.topic === topic && row.error !== null,
+    )?.error
+    const why = error
+      ? `The handler has failed and is retried: ${toReason(reader, error, topic)}`
       : 'Events wait behind an earlier event of their key'
-    lags.push(
-      lagOf('consumer', groupOf(scope), oldestAgeMs, why, {
-        topic,
-        messages: 'parked',
-        isFailing: failed !== undefined,
-      }),
-    )
-  }
-  return lags
+    return lagOf('consumer', groupOf(scope), oldestAgeMs, why, {
+      topic,
+      messages: 'parked',
+      isFailing: Boolean(error),
+    })
+  })
 }
 
 async function ofRequestedRetries(reader: BoundedReader): Promise<Lag[]> {
@@ -194,52 +204,52 @@ async function ofSagas(reader: BoundedReader): Promise<Lag[]> {
   const calls = sql`${table('saga_call')} as c where c.incarnation = s.incarnation`
   const failure = dialect.name === 'postgres' ? sql`cast(c.failure as json)` : sql`c.failure`
 
-  const waiting = [
+  const waiting = await readEarliest(reader, [
     // An event sets `poll_at_ms` to 0, so woken sagas must not crowd out those that are due by their time.
-    ...(await findEarliest(
+    ...selectEarliest(
       reader,
       kinds,
       sql`s.due_at_ms`,
       sql`s.name = g.name and ${inIndex('poll')} and s.poll_at_ms between 1 and ${nowMs} order by s.poll_at_ms limit 1`,
       sql`s.name = g.name and ${inIndex('poll')} and s.poll_at_ms = 0 limit ${limit}`,
-    )),
+    ),
     // A signal wakes its saga only when a runner reads it.
-    ...(await findEarliest(
+    ...selectEarliest(
       reader,
       kinds,
       sql`(select min(e.sent_at_ms) from ${table('saga_signal')} as e where e.incarnation = s.incarnation and ${unindexed(sql`e.unread_in = s.name`)})`,
       sql`s.id in (select saga_id from ${table('saga_signal')} where unread_in = g.name order by number limit ${limit})
         and s.begun = 1 and ${IS_IN_FLIGHT}`,
-    )),
-    ...(await findEarliest(
+    ),
+    ...selectEarliest(
       reader,
       kinds,
       sql`s.mismatched_at_ms`,
       sql`s.name = g.name and ${inIndex('mismatched')} and waits_for = 'code' limit ${limit}`,
-    )),
+    ),
     // A held saga is ready since its runner's lease ended. If the lease is gone, its last call is the best guess.
-    ...(await findEarliest(
+    ...selectEarliest(
       reader,
       kinds,
       sql`coalesce((select nullif(${leaseEnd(store)}, 0) from ${leaseOf(store, sql`s.holder`)} and l.epoch = s.held_epoch),
         ${dialect.greatest}(coalesce(s.claimed_at_ms, s.started_at_ms), coalesce((select max(c.began_at_ms) from ${calls}), 0)))`,
       sql`s.state = 'running' and s.name = g.name order by s.started_at_ms limit ${limit}`,
       sql`s.name = g.name and ${inIndex('held')} and ended_at_ms is null limit ${limit}`,
-    )),
-  ]
+    ),
+  ])
   const failingSince = sql`(select min(case when c.attempts > 0 and c.failure is not null then cast(${failure} ->> 'sinceMs' as bigint)
       when c.stage = ${STAGE.begun} and c.step = s.interrupted_step and ${inIndex('interrupted')} then c.began_at_ms end)
     from ${calls})`
-  const failing = [
-    ...(await findEarliest(reader, inState('retrying', 'running', 'compensating'), failingSince, oldest)),
+  const failing = await readEarliest(reader, [
+    ...selectEarliest(reader, inState('retrying', 'running', 'compensating'), failingSince, oldest),
     // Among queued sagas, only a woken one can have failed. The others may be a large backlog.
-    ...(await findEarliest(
+    ...selectEarliest(
       reader,
       inState('queued'),
       failingSince,
       sql`s.name = g.name and ${inIndex('poll')} and s.poll_at_ms = 0 limit ${limit}`,
-    )),
-  ]
+    ),
+  ])
   const longest = (sagas: WaitingSaga[]) =>
     new Map(sagas.sort((a, b) => b.sinceMs - a.sinceMs).map((saga) => [saga.name, saga])).values()
   const found = [...longest(failing), ...longest(waiting)].sort((a, b) => a.sinceMs - b.sinceMs)
@@ -263,22 +273,26 @@ interface WaitingSaga {
   readonly sinceMs: number
 }
 
-/** For each key `g` and each range, returns the saga `s` with the earliest `since`, if that time has passed. */
-async function findEarliest(
+/** For each key `g` and each range, selects the saga `s` with the earliest `since`, if that time has passed. */
+function selectEarliest(
   reader: BoundedReader,
   keys: readonly Readonly<Record<'state' | 'name', string>>[],
   since: Sql,
   ...ranges: readonly Sql[]
-): Promise<WaitingSaga[]> {
+): Sql[] {
   if (keys.length === 0) return []
   const { store, nowMs } = reader
   // A scalar subquery can return only one column.
-  const selects = ranges.map(
+  return ranges.map(
     (range) => sql`select g.name, (
         select since_ms || ' ' || id from (select s.id, ${since} as since_ms from ${store.table('saga')} as s where ${range}) as checked
         where since_ms < ${nowMs} order by since_ms limit 1
       ) as found from ${keyRows(reader, ['state', 'name'], keys)}`,
   )
+}
+
+async function readEarliest({ store }: BoundedReader, selects: readonly Sql[]): Promise<WaitingSaga[]> {
+  if (selects.length === 0) return []
   const rows = await store.read<{ name: string; found: string | null }>(sql.join(selects, ' union all '))
   return rows.flatMap(({ name, found }) =>
     found === null
@@ -297,14 +311,6 @@ async function ofTwoPhase({ store }: BoundedReader): Promise<Lag[]> {
   const lags = (await readTwoPhase(store)).map(({ log, oldestAgeMs }) =>
     lagOf('two-phase', log, oldestAgeMs, 'A decision has not reached every participant'),
   )
-  if (store.dialect.name !== 'postgres') return lags
-  // `store.prepared` would need a second connection.
-  const [row] = await store.read<{ ms: unknown }>(
-    sql`select date_part('epoch', clock_timestamp() - min(prepared)) * 1000 as ms from pg_prepared_xacts
-      where database = current_database() and gid like 'holdfast:%'`,
-  )
-  return [
-    ...lags,
-    lagOf('two-phase', 'prepared', Math.round(Number(row?.ms)), 'A prepared transaction holds its locks'),
-  ]
+  const { oldestAgeMs } = await readPrepared(store)
+  return [...lags, lagOf('two-phase', 'prepared', oldestAgeMs, 'A prepared transaction holds its locks')]
 }

@@ -22,7 +22,8 @@ import {
 } from '../paging/content.ts'
 import { findKeys, hasIndex } from '../paging/groups.ts'
 import { allOf, type BoundedReader, bytewise, countRows, numberOrNull, unionOf } from '../paging/reader.ts'
-import { type PageRequest, type PositionedRow, RANGES_MAX, readPage } from '../paging/scan.ts'
+import { type PageRequest, type PositionedRow, RANGES_MAX } from '../paging/scan.ts'
+import { readPage } from '../paging/search.ts'
 import { DELAYED, PARKED, READY } from './delivery.ts'
 import { withoutHolder } from './unattended.ts'
 import { readPausedScopes } from './workers.ts'
@@ -99,7 +100,7 @@ export async function listMessages(
   return {
     ...page,
     items: await describe(reader, state, page.items),
-    total: { ...page.total, isCapped: isCut },
+    total: { ...page.total, isCapped: isCut || (search !== undefined && page.total.isCapped) },
     note: notes.filter(Boolean).join(' ') || null,
   }
 }

@@ -1,7 +1,6 @@
 import { errorText } from '../../../core/errors/error-text.ts'
 import { type HoldfastError, isHoldfastError } from '../../../core/errors/errors.ts'
 import { readGroupStats } from '../../../messaging/queue/stats.ts'
-import { sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import type { DeliveryOverview, Now, Warning } from '../model.ts'
 import { type BoundedReader, type Context, exactReader, type ReadPart } from '../paging/reader.ts'
@@ -15,14 +14,14 @@ import { countFailing } from './saga-counts.ts'
 import { withoutRunner } from './sagas.ts'
 import { readPrepared, readTwoPhase } from './two-phase.ts'
 import { FINDERS, findOldTwoPhase } from './unattended.ts'
-import { usesSagas } from './work-types.ts'
+import { readUses, usesOrAll } from './uses.ts'
 import { readWorkers } from './workers.ts'
 
 const DAY_MS = 86_400_000
 
 /**
- * Reads the overview. The figures and the warnings are read side by side, each on one connection. If some
- * tables cannot be read, the overview includes a warning about them.
+ * Reads the overview in one transaction, in which its parts share their reads. If some tables cannot be read, the
+ * overview includes a warning about them.
  */
 export async function readNow(context: Context): Promise<Now> {
   const warnings: Warning[] = []
@@ -38,19 +37,31 @@ export async function readNow(context: Context): Promise<Now> {
     })
     return null
   }
-  // In one transaction, the parts share their counts. An error ends it, so each part then gets its own.
-  const inParts = async <T>(work: (read: ReadPart) => Promise<T>): Promise<T> =>
-    (await context.read((reader) => work(sharing(reader))).catch(throwIfFatal)) ??
-    work((one, part) => context.read(one).catch(unreadable(part)))
-  const [{ logs, hasTwoPhaseRows, ...figures }, unattended] = await Promise.all([
-    inParts(readFigures),
-    inParts(findUnattended),
-  ])
-  const prepared = await readPrepared(context.store)
-  const held = await listLocks(context).catch(unreadable('lock'))
+  // Another engine may be slow to answer, so the transaction does not wait for it.
+  const external = context.locks && (await listLocks(context).catch(unreadable('lock')))
+  const readAll = async (read: ReadPart, store: Store) => ({
+    ...(await readFigures(read)),
+    held: context.locks ? external : await read((reader) => listLocks(inReader(context, reader)), 'lock'),
+    unattended: await findUnattended(read),
+    prepared: await readPrepared(store),
+    database: await readDatabase(store),
+  })
+  const readTogether = async (reader: BoundedReader) => ({
+    ...(await readAll(sharing(reader), reader.store)),
+    uses: await readUses(reader.store),
+    nowMs: reader.nowMs,
+  })
+  // An error ends the transaction, so each part then gets its own.
+  const readApart = async () => ({
+    ...(await readAll((one, part) => context.read(one).catch(unreadable(part)), context.store)),
+    uses: await usesOrAll(context.read(({ store }) => readUses(store))),
+    nowMs: (await exactReader(context.store)).nowMs,
+  })
+  const { logs, held, unattended, prepared, uses, ...figures } =
+    (await context.read(readTogether).catch(throwIfFatal)) ?? (await readApart())
   return {
     ...figures,
-    database: await readDatabase(context.store),
+    ...uses,
     locks: held?.locks?.slice(0, 5) ?? null,
     locksNote: held?.note ?? null,
     twoPhase: logs && {
@@ -58,9 +69,9 @@ export async function readNow(context: Context): Promise<Now> {
       prepared: prepared.count,
       oldestAgeMs: Math.max(prepared.oldestAgeMs, ...logs.map(({ oldestAgeMs }) => oldestAgeMs)),
     },
-    usesTwoPhase: prepared.count > 0 || hasTwoPhaseRows === true,
+    usesTwoPhase: uses.usesTwoPhase || prepared.count > 0,
+    usesLocks: uses.usesLocks || context.locks !== undefined,
     warnings: [...findOldTwoPhase(logs ?? [], prepared), ...warnings, ...unattended],
-    nowMs: (await exactReader(context.store)).nowMs,
   }
 }
 
@@ -68,6 +79,10 @@ export async function readNow(context: Context): Promise<Now> {
 function sharing(given: BoundedReader): ReadPart {
   const reader = { ...given, maxTotalCount: given.maxCount }
   return (work) => work(reader)
+}
+
+function inReader(context: Context, reader: BoundedReader): Context {
+  return { ...context, read: (work) => work(reader) }
 }
 
 function throwIfFatal(error: unknown): asserts error is HoldfastError {
@@ -92,23 +107,9 @@ async function readFigures(read: ReadPart) {
     blockers: (await read(listBlockers, 'sessions')) ?? [],
     paused: (await read(readWorkers, 'lease'))?.filter(({ pausedBy }) => pausedBy !== null) ?? [],
     failing: await read(countFailing, 'saga'),
-    usesSagas: (await read(usesSagas, 'saga')) === true,
     lags: await readLags(read),
     gaveUp: await readGaveUp(read),
-    hasTwoPhaseRows: await read(
-      hasRows('two_phase_log', 'two_phase_receipt', 'two_phase_pruned'),
-      'two-phase',
-    ),
-    usesReplicas: (await read(hasRows('replica_member', 'replica_record'), 'replica')) === true,
     conflicts: await read((reader) => countConflictsSince(reader, reader.nowMs - DAY_MS), 'replica'),
-  }
-}
-
-function hasRows(...tables: string[]) {
-  return async ({ store }: BoundedReader): Promise<boolean> => {
-    for (const name of tables)
-      if ((await store.read(sql`select 1 from ${store.table(name)} limit 1`)).length > 0) return true
-    return false
   }
 }
 

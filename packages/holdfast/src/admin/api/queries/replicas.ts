@@ -14,7 +14,8 @@ import type {
 } from '../model.ts'
 import { toContent, toErrorView } from '../paging/content.ts'
 import { type BoundedReader, countRows } from '../paging/reader.ts'
-import { type PageRequest, type PositionedRow, readPage } from '../paging/scan.ts'
+import type { PageRequest, PositionedRow } from '../paging/scan.ts'
+import { readPage } from '../paging/search.ts'
 
 export async function readReplica(reader: BoundedReader): Promise<ReplicaView | null> {
   const { store } = reader

@@ -6,11 +6,12 @@ import { scopeOf } from '../../../workflows/saga/journal/rows.ts'
 import { SAGA_STATES } from '../../../workflows/saga/journal/states.ts'
 import { IS_IN_FLIGHT, IS_TIMED, inIndex } from '../../../workflows/saga/journal/tables.ts'
 import { NOUNS } from '../model/kinds.ts'
-import type { ListedSaga, Page, SagaSelection, SagaState, SagaSummary, Warning } from '../model.ts'
+import type { ListedSaga, Page, SagaGroup, SagaSelection, SagaState, SagaSummary, Warning } from '../model.ts'
 import { headlineSql, limited, toContent } from '../paging/content.ts'
 import { findKeys } from '../paging/groups.ts'
-import { allOf, type BoundedReader } from '../paging/reader.ts'
-import { type PageRequest, RANGES_MAX, readPage, type Scan } from '../paging/scan.ts'
+import { allOf, type BoundedReader, withCappedCounts } from '../paging/reader.ts'
+import { type PageRequest, RANGES_MAX, type Scan } from '../paging/scan.ts'
+import { readPage, searchToEnd } from '../paging/search.ts'
 import { BY_STORED_STATE, UNFINISHED } from './saga-counts.ts'
 import { failureOf, readSummaries, summarizeSagas } from './saga-summaries.ts'
 import { withoutHolder } from './unattended.ts'
@@ -46,7 +47,21 @@ export async function findSagaIds(
   filter: SagaSelection,
   request: PageRequest,
 ): Promise<Page<{ readonly id: string }>> {
-  return readPage(reader, await scanSagas(reader, filter), sql`name`, request)
+  return readPage(reader, await scanList(reader, filter), sql`name`, request)
+}
+
+/** An operator usually looks for work that is in trouble, which any number of completed jobs must not hide. */
+export const TROUBLED: readonly SagaState[] = ['stuck', 'failed', 'retrying']
+const UNTROUBLED = SAGA_STATES.filter((state) => !TROUBLED.includes(state))
+
+async function scanList(reader: BoundedReader, filter: SagaSelection): Promise<Scan> {
+  const scan = await scanSagas(reader, filter)
+  if (scan.search === undefined || filter.state !== undefined) return scan
+  const parts = [
+    (await scanSagas(reader, filter, TROUBLED)).ranges,
+    (await scanSagas(reader, filter, UNTROUBLED)).ranges,
+  ]
+  return { ...scan, search: { ...scan.search, parts } }
 }
 
 /** Searches the newest sagas in these states, and does not look up older ones by their id or key. */
@@ -109,14 +124,40 @@ export async function listSagas(
   filter: SagaSelection,
   limit: number,
 ): Promise<ListedSaga[]> {
-  const { olderThanMs } = filter
-  const isOld = olderThanMs !== undefined && sql`started_at_ms < ${Math.floor(reader.nowMs - olderThanMs)}`
   const sagas = await readSummaries(
     reader,
-    sql`${allOf(isSelected(reader, filter), isOld)}
+    sql`${isListed(reader, filter)}
       order by case when phase = 'stuck' then 0 when ended_at_ms is null then 1 else 2 end, started_at_ms, id limit ${limit}`,
   )
   return withInputStarts(reader, sagas)
+}
+
+/** Counts all matches of `listSagas`, by name and state. */
+export async function countSagas(reader: BoundedReader, filter: SagaSelection): Promise<SagaGroup[]> {
+  const { store, nowMs } = reader
+  const rows = await store.read<{ name: string; state: SagaState; n: unknown; since_ms: unknown }>(
+    sql`select name, state, count(*) as n, min(started_at_ms) as since_ms from (
+        select name, ${currentState(store)} as state, started_at_ms from ${store.table('saga')} as s where ${isListed(reader, filter)}
+      ) as listed group by name, state order by name, state`,
+  )
+  return rows.map(({ name, state, n, since_ms }) => ({
+    name,
+    state,
+    count: { value: Number(n), isCapped: false },
+    oldestAgeMs: Math.max(0, nowMs - Number(since_ms)),
+  }))
+}
+
+/** Returns the ids of all matches of a search, in the order of a list. */
+export async function searchAllSagas(reader: BoundedReader, filter: SagaSelection) {
+  const bounded = withCappedCounts(reader)
+  return searchToEnd(bounded, await scanList(bounded, filter))
+}
+
+function isListed(reader: BoundedReader, filter: SagaSelection): Sql {
+  const { olderThanMs } = filter
+  const isOld = olderThanMs !== undefined && sql`started_at_ms < ${Math.floor(reader.nowMs - olderThanMs)}`
+  return allOf(isSelected(reader, filter), isOld)
 }
 
 /** Returns the filter as an SQL condition on the table alias `s`. Ignores `olderThanMs` and `search`. */
@@ -164,6 +205,7 @@ export async function scanSagas(
         : {
             text: search,
             plain: ['id', 'saga_key', 'dedup_key', 'waits'],
+            keys: ['id', 'saga_key', 'dedup_key'],
             exact: [
               sql`id = ${search}`,
               ...rangesOfKey(search).map((range) => sql`${range} and id <> ${search}`),

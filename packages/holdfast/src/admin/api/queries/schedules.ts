@@ -7,7 +7,7 @@ import {
 import { IS_ARMED } from '../../../workflows/saga/journal/tables.ts'
 import { nextTick } from '../../../workflows/saga/journal/ticks.ts'
 import type { ScheduleQuery, ScheduleView } from '../model.ts'
-import { findKeys } from '../paging/groups.ts'
+import { findKeys, keyRows } from '../paging/groups.ts'
 import { allOf, type BoundedReader } from '../paging/reader.ts'
 
 const DECLARED_MAX = 1_000
@@ -29,16 +29,16 @@ export async function listSchedules(
  */
 export async function readWatchedSchedules(reader: BoundedReader): Promise<ScheduleView[]> {
   const { store } = reader
-  const rows = await selectSchedules(
+  const declared = await selectSchedules(
     store,
     sql`is_declared = 1 and paused_by is null order by name limit ${DECLARED_MAX}`,
   )
   const { keys } = await findKeys(reader, { table: 'saga_schedule', columns: ['saga_name'] })
-  for (const { saga_name } of keys) {
-    const earliest = sql`saga_name = ${saga_name} and ${IS_ARMED} and is_declared = 0 order by next_at_ms limit 1`
-    rows.push(...(await selectSchedules(store, earliest)))
-  }
-  return rows.map(toView)
+  const earliest = sql`select (select name from ${store.table('saga_schedule')} where saga_name = g.saga_name
+    and ${IS_ARMED} and is_declared = 0 order by next_at_ms limit 1) from ${keyRows(reader, ['saga_name'], keys)}`
+  const others =
+    keys.length === 0 ? [] : await selectSchedules(store, sql`name in (${earliest}) order by saga_name`)
+  return [...declared, ...others].map(toView)
 }
 
 function toView({

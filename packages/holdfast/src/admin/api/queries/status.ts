@@ -23,6 +23,7 @@ import { readInFlight, type SagasInFlight } from './sagas-in-flight.ts'
 import { type PreparedStatus, readPrepared, readTwoPhase, type TwoPhaseStatus } from './two-phase.ts'
 import { readUnattended, type Unattended } from './unattended.ts'
 import { unlessDropped } from './unless-dropped.ts'
+import { readUses, usesOrAll } from './uses.ts'
 import { readWorkers } from './workers.ts'
 
 interface RetriedGroup {
@@ -36,6 +37,7 @@ interface RetriedGroup {
 export interface Status {
   readonly kinds: readonly KindView[]
   readonly lags: readonly Lag[]
+  readonly usesMessages: boolean
   readonly outboxes: readonly OutboxView[]
   readonly queueGroups: readonly GroupStats[]
   readonly retried: readonly RetriedGroup[]
@@ -59,6 +61,7 @@ export async function readStatus(store: Store): Promise<Status> {
   return {
     kinds: await part(() => readKinds(reader)),
     lags: await readLags((work) => part(() => work(reader))),
+    usesMessages: (await usesOrAll(readUses(store))).usesMessages,
     outboxes: await part(() => readOutboxes(reader)),
     queueGroups: await part(() => readGroupStats(store)),
     retried: await part(() => readRetried(store)),

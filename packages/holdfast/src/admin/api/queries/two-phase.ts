@@ -42,11 +42,14 @@ export async function readTwoPhase(store: Store): Promise<TwoPhaseStatus[]> {
   }))
 }
 
-export async function readPrepared({ prepared }: Store): Promise<PreparedStatus> {
-  const [oldest, ...others] = (await prepared?.list('holdfast:'))?.transactions ?? []
-  return oldest === undefined
-    ? { count: 0, oldestAgeMs: 0 }
-    : { count: 1 + others.length, oldestAgeMs: Math.round(oldest.ageMs) }
+/** Does not call `store.prepared`, which would need a second connection. */
+export async function readPrepared(store: Store): Promise<PreparedStatus> {
+  if (store.dialect.name !== 'postgres') return { count: 0, oldestAgeMs: 0 }
+  const [row] = await store.read<{ n: unknown; ms: unknown }>(
+    sql`select count(*) as n, date_part('epoch', clock_timestamp() - min(prepared)) * 1000 as ms from pg_prepared_xacts
+      where database = current_database() and gid like 'holdfast:%'`,
+  )
+  return { count: Number(row?.n), oldestAgeMs: Math.max(0, Math.round(Number(row?.ms))) }
 }
 
 const SHOWN_MAX = 1_000

@@ -34,10 +34,3 @@ export async function readTypes(
   const kinds = new Map(rows.map(({ name, kind }) => [name, kind]))
   return (name) => typeOf(kinds.get(name))
 }
-
-export async function usesSagas({ store }: BoundedReader): Promise<boolean> {
-  const rows = await store.read(
-    sql`select 1 from ${store.table('saga_runner')} as s where owner = '' and ${TYPE} = 'saga' limit 1`,
-  )
-  return rows.length > 0
-}

@@ -11,7 +11,7 @@ import { SearchBox } from './parts/filters.tsx'
 import { Empty } from './parts/states.tsx'
 import { switchTheme } from './preferences.ts'
 import { type AppRoute, href, useRoute } from './route.ts'
-import { SECTIONS, setUsesSagas, titleOf } from './sections.ts'
+import { isUsed, SECTIONS, setUses, titleOf } from './sections.ts'
 import { type Read, useRead } from './use-read.ts'
 import { AuditScreen } from './views/audit.tsx'
 import { DeadLetterScreen } from './views/dead-letter.tsx'
@@ -36,7 +36,7 @@ export function App() {
   const stores = access.value?.stores
   const label = stores ? `Store ${selectedStore() ?? stores[0]}: ${database?.label ?? ''}` : database?.label
   const { view, params } = route
-  setUsesSagas(now.value?.usesSagas ?? false)
+  setUses(now.value)
   const title = titleOf(view) ?? params.name ?? 'Search'
   useLayoutEffect(() => {
     document.title = `${title} · ${database?.name ?? 'Holdfast'}`
@@ -63,7 +63,11 @@ export function App() {
         </aside>
         <header class="top">
           <SearchBox
-            label="Find an order id, key or error"
+            label={
+              now.value?.usesSagas || isUsed('outbox')
+                ? 'Find an order id, key or error'
+                : 'Find a job by id, key, input or error'
+            }
             value={params.text}
             hrefFor={(text) => (text ? href('search', { text }) : href('now'))}
           />
@@ -130,10 +134,9 @@ function Navigation({ current, now }: { current: string; now: Now | undefined })
     'dead-letters': [figures?.deadLetters, 'Dead letters'],
     work: [figures?.sagas, 'Stuck or failed'],
   }
-  const isUnused: Record<string, boolean> = { 'two-phase': !now?.usesTwoPhase, replicas: !now?.usesReplicas }
   return (
     <nav aria-label="Views">
-      {SECTIONS.filter(({ view }) => view === current || !isUnused[view]).map(({ view, icon }) => {
+      {SECTIONS.filter(({ view }) => view === current || isUsed(view)).map(({ view, icon }) => {
         const [count, meaning] = alerts[view] ?? []
         return (
           <a key={view} href={href(view)} aria-current={view === current ? 'page' : undefined}>

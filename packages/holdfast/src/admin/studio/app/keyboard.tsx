@@ -2,7 +2,7 @@ import { useLayoutEffect, useState } from 'preact/hooks'
 import { Dialog } from './parts/dialog.tsx'
 import { switchTheme } from './preferences.ts'
 import { href } from './route.ts'
-import { SECTIONS } from './sections.ts'
+import { isUsed, SECTIONS } from './sections.ts'
 import { refresh } from './use-read.ts'
 
 const HELP = [
@@ -14,12 +14,12 @@ const HELP = [
   ['r', 'Refresh'],
   ['t', 'Light or dark'],
   ['Esc', 'Close or leave a field'],
-  ...SECTIONS.map(({ key, title }) => [`g ${key}`, title]),
 ]
 
 /** Handles the shortcuts, and shows the button that lists them. */
 export function Keyboard() {
   const [isOpen, setOpen] = useState(false)
+  const sections = SECTIONS.filter(({ view }) => isUsed(view)).map(({ key, title }) => [`g ${key}`, title])
   useLayoutEffect(() => listen(() => setOpen(true)), [])
   return (
     <>
@@ -34,7 +34,7 @@ export function Keyboard() {
       {isOpen && (
         <Dialog title="Keyboard shortcuts" onClose={() => setOpen(false)}>
           <ul class="shortcuts">
-            {HELP.map(([keys, effect]) => (
+            {[...HELP, ...sections].map(([keys, effect]) => (
               <li key={keys}>
                 {effect} <kbd>{keys}</kbd>
               </li>

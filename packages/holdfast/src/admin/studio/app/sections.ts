@@ -1,3 +1,5 @@
+import type { Now } from '../../api/model.ts'
+
 /** The navigation entries. The shortcut is `g` followed by `key`. `icon` is an SVG path in a 16 by 16 box. */
 export const SECTIONS = [
   { view: 'now', title: 'Now', key: 'n', icon: 'M1.5 8h3l2-5 3 10 2-5h3' },
@@ -21,15 +23,31 @@ export const SECTIONS = [
   { view: 'audit', title: 'Audit log', key: 'a', icon: 'M3 2h10v12H3zM6 6h4M6 9.5h4' },
 ] as const
 
-let usesSagas = false
+type Uses = Pick<Now, 'usesSagas' | 'usesMessages' | 'usesLocks' | 'usesTwoPhase' | 'usesReplicas'>
 
-export function setUsesSagas(value: boolean): void {
-  usesSagas = value
+let uses: Partial<Uses> = {}
+
+export function setUses(value: Partial<Uses> = {}): void {
+  uses = value
+}
+
+const NEEDS: Readonly<Record<string, keyof Uses>> = {
+  outbox: 'usesMessages',
+  'dead-letters': 'usesMessages',
+  locks: 'usesLocks',
+  'two-phase': 'usesTwoPhase',
+  replicas: 'usesReplicas',
+}
+
+/** False for the section of a capability that this store has never used. Its address still works. */
+export function isUsed(view: string): boolean {
+  const needed = NEEDS[view]
+  return needed === undefined || uses[needed] === true
 }
 
 /** Returns the title of a section. A store that has only jobs never shows the word "saga". */
 export function titleOf(view: string): string | undefined {
-  return view === 'work' && usesSagas
+  return view === 'work' && uses.usesSagas
     ? 'Jobs and sagas'
     : SECTIONS.find((section) => section.view === view)?.title
 }

@@ -973,8 +973,11 @@ create table "holdfast_history" (
   at_ms bigint not null,
   scope text not null,
   handled bigint not null,
+  retried bigint not null,
   failed bigint not null,
   longest_wait bigint not null,
+  backlog bigint,
+  counted_by text,
   primary key (scope, at_ms)
 );
 create index "holdfast_history_expiry" on "holdfast_history" (at_ms);

@@ -617,8 +617,11 @@ create table if not exists "holdfast_history" (
   at_ms integer not null,
   scope text not null,
   handled integer not null,
+  retried integer not null,
   failed integer not null,
   longest_wait integer not null,
+  backlog integer,
+  counted_by text,
   primary key (scope, at_ms)
 );
 --> statement-breakpoint

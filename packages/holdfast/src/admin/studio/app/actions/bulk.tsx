@@ -4,6 +4,7 @@ import type { ActionName, DeadLetterViewFilter, Page, SagaSelection } from '../.
 import { amount } from '../format.ts'
 import type { Selection } from '../parts/table.tsx'
 import { ActionButton } from './actions.tsx'
+import { wordsOf } from './words.ts'
 
 interface BulkProps {
   readonly page: Page<unknown>
@@ -39,7 +40,9 @@ export function Bulk({ page, filter, actions, noun, children }: BulkProps) {
                 filter={target}
                 noun={noun}
                 onStart={() => setIds([])}
-              />
+              >
+                {ids.length === 0 ? labelForAll(action, noun) : undefined}
+              </ActionButton>
             ))}
           {ids.length > 0 && (
             <button type="button" class="quiet" onClick={() => setIds([])}>
@@ -51,4 +54,10 @@ export function Bulk({ page, filter, actions, noun, children }: BulkProps) {
       {children({ ids, toggle })}
     </>
   )
+}
+
+/** Beside a filter, "Cancel" alone looks like a button that closes that filter. */
+function labelForAll(action: ActionName, given: string | undefined): string {
+  const { verb, noun } = wordsOf({ action, noun: given })
+  return action === 'sagas.cancel' ? `${verb} all matching ${noun}s` : verb
 }

@@ -1,4 +1,5 @@
 import type { ComponentChildren } from 'preact'
+import { useEffect } from 'preact/hooks'
 import type { Page } from '../../../api/model.ts'
 import { amount, formatCounted } from '../format.ts'
 import { currentRoute, hrefWith } from '../route.ts'
@@ -85,13 +86,18 @@ function TableRow<Row>({ row, columns, idOf, hrefOf, selection }: TableProps<Row
 }
 
 export function Pager({ page: { items, total, next, note }, noun }: { page: Page<unknown>; noun: string }) {
-  const { after } = currentRoute().params
+  const { after, search } = currentRoute().params
+  // Once the operator has continued a search, it goes on by itself until it finds something.
+  const isSearching = Boolean(search && after && next && items.length === 0)
+  useEffect(() => {
+    if (isSearching) location.replace(hrefWith({ after: next ?? undefined }))
+  }, [isSearching, next])
   if (items.length === 0 && !after && !next && !note) return null
   return (
     <footer class="pager">
       <p>
         {amount(items.length)} of {formatCounted(total, noun)}.{' '}
-        {total.isCapped && 'The count is capped to limit the database load.'} {note}
+        {total.isCapped && !search && 'The count is capped to limit the database load.'} {note}
       </p>
       {after && (
         <a class="button" href={hrefWith({})}>
@@ -100,7 +106,7 @@ export function Pager({ page: { items, total, next, note }, noun }: { page: Page
       )}
       {next && (
         <a class="button" href={hrefWith({ after: next })}>
-          Next page
+          {search && total.isCapped ? 'Continue the search' : 'Next page'}
         </a>
       )}
     </footer>

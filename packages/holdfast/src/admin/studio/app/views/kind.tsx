@@ -6,6 +6,7 @@ import { Facts, Panel } from '../parts/basics.tsx'
 import { Empty, Loaded } from '../parts/states.tsx'
 import { href, type Params } from '../route.ts'
 import { useRead } from '../use-read.ts'
+import { BacklogNotice } from './backlog.tsx'
 import { FailureGroups } from './gave-up.tsx'
 import { HistoryPanel } from './history.tsx'
 import { describeType, hrefOfState, sourceOf, Workers } from './kinds.tsx'
@@ -61,6 +62,7 @@ function Details({ kind, params, now }: { kind: KindView; params: Params; now: N
           }}
         />
       </header>
+      {kind.backlog && <BacklogNotice backlog={kind.backlog} />}
       {lags.map((lag) => (
         <LagNotice key={lag.why} lag={lag} />
       ))}

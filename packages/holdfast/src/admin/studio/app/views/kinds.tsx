@@ -9,6 +9,7 @@ import { Loaded } from '../parts/states.tsx'
 import { type Column, Table } from '../parts/table.tsx'
 import { href } from '../route.ts'
 import { useRead } from '../use-read.ts'
+import { BacklogTrend } from './backlog.tsx'
 import { STATES, USUAL_STATES } from './saga-states.tsx'
 
 /** The table with a row for each kind of job, saga and consumer. */
@@ -27,6 +28,7 @@ export function KindsPanel({ lags }: { lags: readonly Lag[] }) {
               columns={[
                 { title: 'Name', kind: 'text', cell: (kind) => <Name kind={kind} /> },
                 ...stateColumns(kinds),
+                ...(kinds.some(({ backlog }) => backlog) ? [BACKLOG] : []),
                 {
                   title: 'Lag',
                   kind: 'number',
@@ -36,7 +38,7 @@ export function KindsPanel({ lags }: { lags: readonly Lag[] }) {
                 { title: 'Workers', kind: 'number', cell: (kind) => <Workers kind={kind} /> },
                 {
                   title: 'Last 30 min',
-                  hint: 'Handled and failed per minute',
+                  hint: 'Handled work and failed attempts per minute',
                   cell: ({ recent }) => <Sparkline {...recent} />,
                 },
               ]}
@@ -46,6 +48,13 @@ export function KindsPanel({ lags }: { lags: readonly Lag[] }) {
       </Loaded>
     </Panel>
   )
+}
+
+const BACKLOG: Column<KindView> = {
+  title: 'Backlog',
+  kind: 'number',
+  hint: 'Work that is due or waits for a retry, counted once a minute',
+  cell: ({ backlog }) => backlog && <BacklogTrend backlog={backlog} />,
 }
 
 export function hrefOfKind({ name, topic }: Pick<KindView, 'name' | 'topic'>): string {

@@ -69,7 +69,8 @@ export function Overview({ read }: { read: Read<Now> }) {
   return (
     <>
       <Heading title="Now">
-        Work that waits in this store, and why. To follow one order, search for its id.
+        Work that waits in this store, and why.
+        {read.value?.usesMessages && ' To follow one order, search for its id.'}
       </Heading>
       <Loaded read={read}>
         {(now) => (
@@ -91,7 +92,10 @@ export function Overview({ read }: { read: Read<Now> }) {
             ))}
             <KindsPanel lags={now.lags} />
             {now.gaveUp && (
-              <Panel title="Gave up" hint="Failed or stuck work and dead letters, by cause">
+              <Panel
+                title="Gave up"
+                hint={`Failed or stuck work${now.usesMessages ? ' and dead letters' : ''}, by cause`}
+              >
                 <FailureGroups {...now.gaveUp} />
               </Panel>
             )}
@@ -99,7 +103,7 @@ export function Overview({ read }: { read: Read<Now> }) {
             {Boolean(now.parked?.length) && <FailingMessages state="parked" />}
             {now.outboxes?.some(({ failing }) => failing > 0) && <FailingMessages state="blocked" />}
             <HistoryPanel />
-            {now.locks && (
+            {now.usesLocks && now.locks && (
               <Panel title="Longest-held locks">
                 {now.locksNote && <p class="notice plain">{now.locksNote}</p>}
                 <LockSummary locks={now.locks} />
@@ -191,7 +195,7 @@ function Tiles({ now }: { now: Now }) {
   const figures = statsOf(now)
   const isStuck = Boolean(now.failing?.stuck.value)
   const links: Partial<Record<keyof Figures, string>> = {
-    lagMs: now.lags[0] ? hrefOfLag(now.lags[0]) : href('outbox'),
+    lagMs: now.lags[0] ? hrefOfLag(now.lags[0]) : href(now.usesMessages ? 'outbox' : 'work'),
     sagas: href('work', { state: isStuck ? 'stuck' : 'failed' }),
   }
   // The overview covers only this database. `twoPhase` also finds undecided transactions in other databases.
@@ -204,6 +208,7 @@ function Tiles({ now }: { now: Now }) {
     : figures.inDoubt
   const isUnused: Partial<Record<keyof Figures, boolean>> = {
     inDoubt: !now.usesTwoPhase && !inDoubt?.value,
+    deadLetters: !now.usesMessages,
     conflicts: !now.usesReplicas,
   }
   return (

@@ -26,7 +26,8 @@ export function SagasScreen({ params }: { params: Params }) {
   return (
     <>
       <Heading title={titleOf('work') ?? ''}>
-        Newest first. Open one to see its attempts or its timeline.{' '}
+        {params.search ? 'Failed work first, then the newest.' : 'Newest first.'} Open one to see its attempts
+        or its timeline.{' '}
         {kind && <a href={href('kind', { name: kind.name })}>Show the charts and limits of {kind.name}</a>}
       </Heading>
       <SagaList params={params} kinds={kinds} />
@@ -143,6 +144,7 @@ export function SagaTable({ sagas, selection, showsNames = true }: SagaTableProp
     {
       title: 'Duration',
       kind: 'number',
+      hint: 'Of a running job: for how long its attempt has run',
       cell: ({ durationMs }) => (durationMs === null ? null : duration(durationMs)),
     },
     { title: 'Created', kind: 'number', cell: ({ startedAtMs }) => <Time atMs={startedAtMs} /> },

@@ -5,7 +5,7 @@ import { Heading, Panel, Time } from '../parts/basics.tsx'
 import { Empty, Loaded } from '../parts/states.tsx'
 import { Table } from '../parts/table.tsx'
 import { href } from '../route.ts'
-import { titleOf } from '../sections.ts'
+import { isUsed, titleOf } from '../sections.ts'
 import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
 import { DeadLetterTable } from './dead-letters.tsx'
 import { LockSummary } from './locks.tsx'
@@ -18,7 +18,7 @@ export function SearchScreen({ text }: { text: string }) {
   const byKey = useRead('sagas', { filter: { key: text }, limit: 20 }, SEARCH_POLL_MS).value?.items ?? []
   const read = useRead('find', text, SEARCH_POLL_MS)
   const work = read.value?.sagas ?? [...byId, ...byKey.filter(({ id }) => id !== text)]
-  const events = useEvents(text)
+  const events = useEvents(isUsed('outbox') ? text : undefined)
   const all = (view: string) => <a href={href(view, { search: text })}>Show all matches</a>
   return (
     <>
@@ -74,8 +74,9 @@ export function SearchScreen({ text }: { text: string }) {
             )}
             {!events.status && [sagas, deadLetters, messages, locks, events.items].flat().length === 0 && (
               <Empty title="Nothing found">
-                The search covers {titleOf('work')?.toLowerCase()}, dead letters, waiting messages and locks.
-                Handled events are found by their exact key, while the queue in the database retains them.
+                The search covers {coverage()}.{' '}
+                {isUsed('outbox') &&
+                  'Handled events are found by their exact key, while the queue in the database retains them.'}
               </Empty>
             )}
             {notes.map((note) => (
@@ -83,6 +84,11 @@ export function SearchScreen({ text }: { text: string }) {
                 {note}
               </p>
             ))}
+            {notes.length > 0 && work.length === 0 && (
+              <p>
+                <a href={href('work', { search: text })}>Search all {titleOf('work')?.toLowerCase()}</a>
+              </p>
+            )}
           </>
         )}
       </Loaded>
@@ -90,10 +96,19 @@ export function SearchScreen({ text }: { text: string }) {
   )
 }
 
+function coverage(): string {
+  const parts = [
+    titleOf('work')?.toLowerCase() ?? '',
+    ...(isUsed('outbox') ? ['dead letters', 'waiting messages'] : []),
+    ...(isUsed('locks') ? ['locks'] : []),
+  ]
+  return new Intl.ListFormat('en-GB').format(parts)
+}
+
 const EVENTS_MAX = 50
 
 /** Searches the queue's log window by window, because it has no index on the key. */
-function useEvents(key: string): { items: readonly RetainedEvent[]; status: string } {
+function useEvents(key: string | undefined): { items: readonly RetainedEvent[]; status: string } {
   const [state, setState] = useState({ items: [] as readonly RetainedEvent[], status: '' })
   useEffect(() => {
     let isMounted = true
@@ -110,7 +125,7 @@ function useEvents(key: string): { items: readonly RetainedEvent[]; status: stri
       if (result.value?.next && all.length < EVENTS_MAX) return search(all, result.value.next)
       setState({ items: all, status: '' })
     }
-    search([])
+    if (key !== undefined) search([])
     return () => {
       isMounted = false
     }
