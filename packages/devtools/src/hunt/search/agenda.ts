@@ -9,6 +9,7 @@ import type { Relation } from '../plan/names.ts'
 import { entriesOf } from '../plan/scenario.ts'
 import type { HuntRecording } from '../record/record.ts'
 import type { ConflictResult } from './cache.ts'
+import type { HuntFinding } from './findings/finding.ts'
 import type { Search } from './search.ts'
 
 export type Searched = Extract<PairVerdict, { kind: 'searched' }>
@@ -175,11 +176,31 @@ export class Agenda {
 
   #deciderOf(conflict: Conflict): Job | undefined {
     const decider =
-      this.#searchedBy.get(conflict.id) ?? this.jobsOf(conflict).find((job) => decides(job, conflict))
+      this.#searchedBy.get(conflict.id) ??
+      this.jobsOf(conflict).find((job) => decides(job, conflict)) ??
+      this.#overwriterOf(conflict)
     return (
       decider ??
       (conflict.relation === 'two calls' ? this.#nearMissesOf(conflict)[NEAR_MISSES - 1] : undefined)
     )
+  }
+
+  /** Returns the job that has shown this write to lose an update of another rival. One fix protects against all. */
+  #overwriterOf({ isOverwrite, pair: [route], split }: Conflict): Job | undefined {
+    if (!isOverwrite) return undefined
+    const losesUpdate = ({ rank, cause }: HuntFinding) =>
+      rank === 'lost update' &&
+      cause.routes.includes(route) &&
+      cause.targets.includes(split?.first.table ?? '')
+    return this.conflicts
+      .filter(
+        (one) =>
+          one.isOverwrite &&
+          one.pair[0] === route &&
+          one.split?.overwrite?.statement === split?.overwrite?.statement,
+      )
+      .flatMap((one) => this.jobsOf(one))
+      .find(({ result }) => result?.kind === 'clean' && result.findings.some(losesUpdate))
   }
 
   /** Returns the jobs whose calls have worked and met, although they may not have sent the statements of the conflict. */

@@ -11,7 +11,8 @@
  *
  * The phases are: the first pass, the checks for crashes, the deeper search, and the remedies. The first entries of the
  * report get their remedies at once, so that a hunt that runs out of time has them too.
- * Neither a finding nor an acceptance shortens a search. Otherwise, accepting one race would uncover the next.
+ * An acceptance never shortens a search, and a finding only spares the further rivals of the same overwrite. Otherwise,
+ * accepting one race would uncover the next.
  */
 
 import { hasKind } from '../../sql/analyze.ts'

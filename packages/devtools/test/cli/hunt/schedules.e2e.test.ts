@@ -90,7 +90,7 @@ it('reports the routes that fail if a row is deleted between two reads as one no
   expect(notes.flatMap(({ pair, otherRoutes }) => [...pair, ...otherRoutes])).toHaveLength(4)
 })
 
-it('reports one stale write once, whichever columns it loses', async () => {
+it('reports one stale write once, and spares its further rivals', async () => {
   const { races, all } = await hunted(
     POSTS,
     {
@@ -102,9 +102,7 @@ it('reports one stale write once, whichever columns it loses', async () => {
     },
     eachOnNewPost,
   )
-  expect(races, all).toMatchObject([
-    { otherRoutes: [expect.any(String)], id: expect.stringMatching(/^post-save-/) },
-  ])
+  expect(races, all).toMatchObject([{ otherRoutes: [], id: expect.stringMatching(/^post-save-/) }])
 })
 
 it('interrupts a call that writes and then checks before its commit', async () => {
