@@ -54,7 +54,7 @@ describe.each(storeKinds)('a response of an HTTP client on %s', (kind) => {
     await hf.worker([webhook], { sagas: { alwaysReplay } }).drain()
 
     expect(await leaks()).toEqual([])
-    expect(partner.calls).toBe(3)
+    expect(partner.calls).toBe(alwaysReplay ? 6 : 3) // a replayed job runs again after its end
     for (const job of jobs) {
       expect(await job.state()).toBe('completed')
       await expect(job.result()).rejects.toMatchObject({ code: 'RESULT_DROPPED', outcome: 'applied' })
@@ -78,7 +78,7 @@ describe.each(storeKinds)('a response of an HTTP client on %s', (kind) => {
 
     expect(await catching.result()).toBe('RESULT_DROPPED')
     await expect(failing.result()).rejects.toThrow(/result was dropped/)
-    expect([partner.calls, undone, await leaks()]).toEqual([2, [undefined], []])
+    expect([partner.calls, undone, await leaks()]).toEqual([4, [undefined], []])
   })
 
   it('stops a saga after a plain step, whose effect counts', async () => {
