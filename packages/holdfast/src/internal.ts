@@ -2,7 +2,7 @@
 // An application under `holdfast hunt` loads this file, so it must not import the command line.
 
 export { isUsersFile, usersFrames } from './core/diagnostics/users-frames.ts'
-export { errorText as messageOf } from './core/errors/error-text.ts'
+export { errorText } from './core/errors/error-text.ts'
 export { HoldfastError, isHoldfastError } from './core/errors/errors.ts'
 export { toInspectable } from './core/errors/thrown.ts'
 export { plural } from './core/text/plural.ts'

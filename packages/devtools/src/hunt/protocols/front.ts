@@ -2,7 +2,7 @@
 import http from 'node:http'
 import { connect, createServer, type Socket } from 'node:net'
 import { buffer } from 'node:stream/consumers'
-import { messageOf } from 'holdfast/internal'
+import { errorText } from 'holdfast/internal'
 import { type HttpRequest, THRIFT } from '../model.ts'
 import { listenOnLoopback } from '../proxy/proxy.ts'
 import { isAsset, requestOf, withoutTransport } from './requests.ts'
@@ -27,7 +27,7 @@ export async function openFront(options: FrontOptions): Promise<{ readonly port:
       const { status, headers, bytes } = await (isAsset(incoming) ? send(port, request) : record(request))
       outgoing.writeHead(status, withoutTransport(headers)).end(bytes)
     } catch (error) {
-      outgoing.writeHead(502).end(`holdfast hunt: ${messageOf(error)}`)
+      outgoing.writeHead(502).end(`holdfast hunt: ${errorText(error)}`)
     }
   })
   web.on('upgrade', (incoming) => tunnel(port, incoming))
@@ -50,7 +50,7 @@ export async function openFront(options: FrontOptions): Promise<{ readonly port:
       if (isThrift(start))
         serveThrift(socket)
           .catch(
-            (error) => socket.destroyed || warn(`closed a connection of the client: ${messageOf(error)}`),
+            (error) => socket.destroyed || warn(`closed a connection of the client: ${errorText(error)}`),
           )
           .finally(() => socket.end())
       else {

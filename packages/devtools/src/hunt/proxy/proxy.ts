@@ -2,7 +2,7 @@
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net'
-import { messageOf } from 'holdfast/internal'
+import { errorText } from 'holdfast/internal'
 import type { DatabaseAddress, ServerAddress, UsedDatabase } from '../model.ts'
 import { errorMessage, int32, malformed, message, Reader, Splitter, typeOf } from './messages.ts'
 import { type Group, type Login, type SavedSession, Session } from './session.ts'
@@ -70,7 +70,7 @@ export class PgProxy {
         () => client.end(),
         (error) => {
           if (error.code === '08P01')
-            this.#warn(`closed a connection of the application: ${messageOf(error)}`)
+            this.#warn(`closed a connection of the application: ${errorText(error)}`)
           client.end(errorMessage(error, 'FATAL'))
         },
       )

@@ -4,7 +4,7 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises'
-import { HoldfastError, messageOf } from 'holdfast/internal'
+import { errorText, HoldfastError } from 'holdfast/internal'
 import type { Frame } from '../../race/scheduler/task.ts'
 import { mayWrite } from '../../sql/accesses.ts'
 import { analyze } from '../../sql/analyze.ts'
@@ -311,7 +311,7 @@ class Recorder {
       // Several connections may open at once. Only the first read precedes the statements of the call.
       if (!call.states.has(name)) call.states.set(name, state)
     } catch (error) {
-      call.problem = messageOf(error)
+      call.problem = errorText(error)
     }
   }
 

@@ -7,7 +7,7 @@
  * process group of the command, and end with it. See docs/design/hunt-forks-tests.md.
  */
 
-import { messageOf } from 'holdfast/internal'
+import { errorText } from 'holdfast/internal'
 import type { StepStatement } from '../../race/scheduler/task.ts'
 import { analyze, hasKind } from '../../sql/analyze.ts'
 import type { DatabaseState } from '../database-state.ts'
@@ -144,7 +144,7 @@ export class ForkedTests {
         outside: (target: string) => this.#missing.size === 0 && Boolean(this.#blocked.add(target)),
       }),
     })
-    this.ended = this.#launched.ended.then(() => this.notReady(), messageOf)
+    this.ended = this.#launched.ended.then(() => this.notReady(), errorText)
   }
 
   notReady(): string {

@@ -8,7 +8,7 @@
 
 import { Agent } from 'node:http'
 import { setTimeout as delay } from 'node:timers/promises'
-import { HoldfastError, messageOf, plural } from 'holdfast/internal'
+import { errorText, HoldfastError, plural } from 'holdfast/internal'
 import type { RemedyResult } from '../../race/report/remedy-result.ts'
 import { isTracing } from '../../race/scheduler/call-stacks.ts'
 import { loadSqlParser } from '../../sql/parser.ts'
@@ -124,7 +124,7 @@ export async function withHost<T>(
       const failure =
         a.clones.failure ?? copies[1]?.clones.failure ?? (error instanceof HoldfastError && error)
       if (failure) throw failure
-      problem = messageOf(error)
+      problem = errorText(error)
       return undefined
     })
     if (searcher === undefined) problem ??= signal.aborted ? 'the search was interrupted' : a.notReady()
@@ -139,7 +139,7 @@ export async function withHost<T>(
           ? 'the search was interrupted'
           : (replied ?? 'the application stopped replying')
       } catch (error) {
-        problem = messageOf(error)
+        problem = errorText(error)
       }
       return undefined
     }
@@ -265,7 +265,7 @@ class RunningCopy implements Server {
     const closed = this.#arrived.then(() => this.#paused?.closed)
     this.ended = Promise.race([launched.ended, closed]).then(
       () => `a copy of the application has ended; its output ends with: ${launched.output()}`,
-      messageOf,
+      errorText,
     )
   }
 
@@ -365,7 +365,7 @@ class RunningCopy implements Server {
       all.at(-1) ??
       recorded
     if (login !== undefined) return { ...login, target: await this.clones.of(login.address) }
-    const cause = proxy.failure === undefined ? '' : ` (${messageOf(proxy.failure)})`
+    const cause = proxy.failure === undefined ? '' : ` (${errorText(proxy.failure)})`
     throw new Error(`the application has not connected to PostgreSQL through the proxy${cause}`)
   }
 }

@@ -1,6 +1,6 @@
 /** Runs the actions of a scenario serially, to check that they still behave as in the recording. */
 
-import { messageOf } from 'holdfast/internal'
+import { errorText } from 'holdfast/internal'
 import type { Race } from '../../race/race.ts'
 import type { Run } from '../../race/scheduler/run-record.ts'
 import { literalsOf, shapeOf } from '../../sql/format.ts'
@@ -153,7 +153,7 @@ function deviationOf(action: Action, { results, sent, catalog }: PairRun, task: 
   const { name } = action
   const result = results[task]
   if (result !== undefined && 'error' in result)
-    return `${name} failed when it was repeated: ${messageOf(result.error)}`
+    return `${name} failed when it was repeated: ${errorText(result.error)}`
   const cause =
     sent[task].findLast((step) => step.error !== undefined)?.error ??
     JSON.stringify((result?.value as { body?: unknown } | undefined)?.body || undefined)?.slice(0, 200)

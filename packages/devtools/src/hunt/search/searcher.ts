@@ -7,7 +7,7 @@
  * rehearsal fails, the searcher tries the next setting. See `preparer.ts`.
  */
 
-import { isHoldfastError, messageOf } from 'holdfast/internal'
+import { errorText, isHoldfastError } from 'holdfast/internal'
 import { resolveRaceOptions } from '../../race/race.ts'
 import { headline } from '../../race/report/difference-text.ts'
 import type { RemedyResult } from '../../race/report/remedy-result.ts'
@@ -87,7 +87,7 @@ export class Searcher {
       const unstable = new Set(this.#preparer.unstableOf(search.scenario))
       const verdict = await this.#attemptTwice(search, setting, endMs, used).catch((error): SearchAttempt => {
         isFinal = !isHoldfastError(error, 'RACE_SCHEDULE_DIVERGED')
-        return unknown(messageOf(error))
+        return unknown(errorText(error))
       })
       if (blocked.size > 0) return blockedCall(blocked)
       if (verdict.kind === 'searched') this.#setting = setting
@@ -113,7 +113,7 @@ export class Searcher {
       if (setting === 'new login' && scenario.actions[0].login === undefined) continue
       const [prepared, replayer] = await this.#preparer.prepareCrash(scenario, setting, reader)
       const tried = await checkCrash(prepared, replayer, isThorough)
-        .catch((error): CrashVerdict => ({ kind: 'unknown', reason: messageOf(error) }))
+        .catch((error): CrashVerdict => ({ kind: 'unknown', reason: errorText(error) }))
         .finally(() => reader.close())
       if (blocked.size > 0) return blockedCall(blocked)
       if (tried.kind === 'checked') return { ...tried, needsLogin: setting === 'new login' }

@@ -1,4 +1,4 @@
-import { messageOf } from 'holdfast/internal'
+import { errorText } from 'holdfast/internal'
 import { learnNoise } from '../oracle/learn-noise.ts'
 import { Noise } from '../oracle/noise.ts'
 import type { SerialOutcome } from '../oracle/serial-runs.ts'
@@ -135,7 +135,7 @@ async function tryOne(
       return [{ result: 'not tried', reason: `the search reached its limit after ${schedules} runs` }, used]
     return [{ result: 'removes', how: description, change: trial.change, schedules, exhaustive }, used]
   } catch (error) {
-    const reason = `with ${how}: ${messageOf(error)}`
+    const reason = `with ${how}: ${errorText(error)}`
     return [
       { result: 'not tried', reason },
       { schedules: 0, seconds: 0 },

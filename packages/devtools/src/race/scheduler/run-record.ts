@@ -1,5 +1,5 @@
 /** The input of the scheduler, and its record of a schedule. */
-import { messageOf, toInspectable } from 'holdfast/internal'
+import { errorText, toInspectable } from 'holdfast/internal'
 import { writesOrCommits } from '../../sql/analyze.ts'
 import { isDatabaseRefusal } from '../refusal.ts'
 import type { LeftState, Op, Step, Task } from './task.ts'
@@ -58,7 +58,7 @@ export interface Run {
 /** Records a reply in its step and its task, and settles the promise that the task awaits. */
 export function recordAndSettle(task: Task, op: Op, step: Step, answer: NonNullable<Op['answer']>): void {
   if ('error' in answer) {
-    step.error = errorText(answer.error)
+    step.error = textWithCode(answer.error)
     if (op.kind === 'statement') {
       task.databaseError = answer.error
       task.refusal = isDatabaseRefusal(answer.error) ? answer.error : undefined
@@ -76,9 +76,9 @@ export function recordAndSettle(task: Task, op: Op, step: Step, answer: NonNulla
   }
 }
 
-function errorText(thrown: unknown): string {
+function textWithCode(thrown: unknown): string {
   const { code } = (toInspectable(thrown) ?? {}) as { code?: unknown }
-  return typeof code === 'string' ? `${code} ${messageOf(thrown)}` : messageOf(thrown)
+  return typeof code === 'string' ? `${code} ${errorText(thrown)}` : errorText(thrown)
 }
 
 // biome-ignore lint/suspicious/noExplicitAny: the driver returns an array for a multi-statement query

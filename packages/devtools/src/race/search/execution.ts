@@ -1,4 +1,4 @@
-import { HoldfastError, messageOf, toInspectable } from 'holdfast/internal'
+import { errorText, HoldfastError, toInspectable } from 'holdfast/internal'
 import type { Relations } from '../../sql/relations.ts'
 import type { Snapshot } from '../oracle/noise.ts'
 import type { Tables } from '../oracle/outcome.ts'
@@ -124,7 +124,7 @@ export class Execution {
         'value' in result ? { value: marked.value(toPlainValue(result.value)) } : undefined,
       ),
       errors: run.results.map((result) =>
-        'error' in result ? (marked.value(errorText(result.error)) as string) : undefined,
+        'error' in result ? (marked.value(textWithName(result.error)) as string) : undefined,
       ),
       period: { fromMs, toMs, aheadMs: this.aheadMs },
     }
@@ -150,7 +150,7 @@ export class Execution {
     } catch (error) {
       throw new HoldfastError(
         'RACE_SETUP_FAILED',
-        { race: name, reason: messageOf(error) },
+        { race: name, reason: errorText(error) },
         { cause: toInspectable(error) },
       )
     }
@@ -172,7 +172,7 @@ function slowly(choose: Choose, pauseMs: number): Choose {
   }
 }
 
-function errorText(error: unknown): string {
+function textWithName(error: unknown): string {
   return error instanceof Error ? `${error.name}: ${error.message}` : thrownValueText(error)
 }
 
@@ -183,6 +183,6 @@ async function violation(
   try {
     return (await invariant(db)) === false ? 'the invariant is false' : undefined
   } catch (error) {
-    return `the invariant failed: ${messageOf(error)}`
+    return `the invariant failed: ${errorText(error)}`
   }
 }

@@ -1,6 +1,6 @@
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { HoldfastError, messageOf } from 'holdfast/internal'
+import { errorText, HoldfastError } from 'holdfast/internal'
 
 /** The reason for each accepted finding or gap, keyed by its id. */
 export type Accepted = ReadonlyMap<string, string>
@@ -20,7 +20,7 @@ export function readAccepted(folder: string): Accepted {
   try {
     given = JSON.parse(readFileSync(file, 'utf8'))
   } catch (error) {
-    throw invalid(messageOf(error))
+    throw invalid(errorText(error))
   }
   if (typeof given !== 'object' || given === null || Array.isArray(given))
     throw invalid('the file must hold an object such as { "ID": "why the finding is harmless" }')
