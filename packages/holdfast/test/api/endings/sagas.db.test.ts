@@ -156,6 +156,15 @@ describe.each(WORLDS)('on $kind, with alwaysReplay $alwaysReplay', ({ kind, alwa
       await advance(worker, HOUR)
       expect([await handle.state(), await effects()]).toEqual(['completed', []])
       expect(warningsWith('without receiving a signal')).toHaveLength(1)
+      expect(warningsWith('without awaiting a wait')).toEqual([])
+    })
+
+    it('names a wait after which code without a handler would have continued', async () => {
+      const { handle, effects, warningsWith } = await begin(async (s) => {
+        void s.sleep('reminder', 60_000).then(() => write(s, 'reminded'))
+      })
+      expect([await handle.state(), await effects()]).toEqual(['completed', []])
+      expect(warningsWith('without awaiting a wait')).toEqual([expect.stringContaining('"reminder"')])
     })
 
     it.for(['cancelled', 'failed'])(

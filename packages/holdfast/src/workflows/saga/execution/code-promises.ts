@@ -21,6 +21,7 @@ export class CodePromises {
   readonly openSteps = new Set<Promise<void>>()
   #openGroups = 0
   readonly #failures: Failure[] = []
+  readonly #abortedWaits: Pick<Failure, 'step' | 'error'>[] = []
   readonly #floating = new FloatingRejections()
 
   get hasOpenWork(): boolean {
@@ -38,6 +39,7 @@ export class CodePromises {
     const settled: Promise<void> = outcome.then(onSettled, (error: unknown) => {
       onSettled()
       this.#floating.watch(error)
+      if (isWait && this.hasReturned) this.#abortedWaits.push({ step, error })
       const isAbort = signal.aborted && error === signal.reason
       if (!isWait && !isAbort) this.#failures.push({ step, error, promise, isAfterReturn: this.hasReturned })
     })
@@ -56,6 +58,13 @@ export class CodePromises {
       unhandled: this.#failures.filter(isUnhandled),
       late: this.#failures.filter((failure) => failure.isAfterReturn && !isUnhandled(failure)),
     }
+  }
+
+  /** Returns the waits that were aborted after the return, if code that nobody awaits would have continued after one of them. */
+  async droppedWaits(): Promise<string[]> {
+    if (this.#abortedWaits.length > 0) await nextTurn()
+    const floating = new Set(this.#floating.unhandled.values())
+    return this.#abortedWaits.filter(({ error }) => floating.has(error)).map(({ step }) => step)
   }
 
   stop(): void {

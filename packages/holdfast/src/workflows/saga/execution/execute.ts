@@ -131,7 +131,8 @@ async function finish(
   if (hasReturned || run.openCalls.size === 0) await run.quiet()
   // A call was held back for the next run, and must not be skipped.
   if (run.timeline.isFrozen && !run.env.dry) return run.leave()
-  if (run.hasOtherCalls && (hasReturned || !run.cancellation.pivotPassed)) {
+  const abortsCalls = run.hasOtherCalls && (hasReturned || !run.cancellation.pivotPassed)
+  if (abortsCalls) {
     run.cancellation.abortCalls(
       new HoldfastError('SAGA_CANCELLED', {
         ...run.subject,
@@ -141,10 +142,19 @@ async function finish(
     await nextTurn() // the aborted calls become active again
   }
   await run.quiet()
+  const waits = abortsCalls ? await run.promises.droppedWaits() : []
   if (run.over) return
   if (!run.checkReplayed('') || run.env.dry) return
   const cause = run.cancellation.cause
   if (cause !== undefined) return compensateAndEnd(run, cause)
+  if (waits.length > 0)
+    run.env.log.warn(
+      'a saga has returned without awaiting a wait, so the code after that wait does not run',
+      {
+        ...run.logFields,
+        waits,
+      },
+    )
   const output = ended.kind === 'returned' ? encodeOutput(run, ended.output) : ended
   if ('error' in output) {
     if (run.cancellation.pivotPassed) return run.stuck(output.error, undefined)
