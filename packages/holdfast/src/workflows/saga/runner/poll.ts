@@ -1,7 +1,7 @@
 /** The one statement with which a runner looks for work of all its kinds. */
 
 import { isLeased } from '../../../primitives/lease/heartbeat.ts'
-import { byIndex, hiddenLimit } from '../../../store/sql/planner.ts'
+import { byIndex, constantLimit, hiddenLimit } from '../../../store/sql/planner.ts'
 import { type Sql, sql } from '../../../store/sql/sql.ts'
 import type { Store } from '../../../store/store.ts'
 import { isKindPaused } from '../journal/can-run.ts'
@@ -65,9 +65,10 @@ export async function pollKinds(store: Store, poll: Poll): Promise<PollResult> {
   // Starting at the first due saga skips the dead rows that an open snapshot keeps before it.
   const due = sql`select crashes from ${table('saga')} where name = found.kind and ${inIndex('poll')}
     and poll_at_ms between found.due_at_ms and now_ms order by poll_at_ms ${hiddenLimit(poll.maxCount)}`
+  // The second limit keeps the estimate low for drivers that cannot send the settings of `byIndex`.
   const ofDue = (aggregate: Sql) =>
     sql`case when due_at_ms <= now_ms and is_paused = 0
-      then (select ${aggregate} from (${due}) as counted) end`
+      then (select ${aggregate} from (select crashes from (${due}) as heads ${constantLimit(COUNT_MAX)}) as counted) end`
   const rows = await store.read<PollRow>(
     byIndex(sql`with fleet as materialized (select ${dialect.nowMs} as now_ms,
         (select count(*) from ${table('lease')} as l where scope = ${RUNNERS} and until_ms > 0 and l.name <> ${poll.owner}
