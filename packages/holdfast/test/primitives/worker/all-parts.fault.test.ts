@@ -60,7 +60,7 @@ const PARTS: Record<string, Create> = {
     ),
 }
 
-describe.each(Object.entries(PARTS))('the %s', (_name, create) => {
+describe.each(Object.entries(PARTS))('the %s', (name, create) => {
   it('waits for an unavailable database at startup, and reports a later outage', async () => {
     const { start, proxy, lines } = await open(create)
     proxy.refuse()
@@ -70,6 +70,8 @@ describe.each(Object.entries(PARTS))('the %s', (_name, create) => {
     expectWarnings(lines, /^warn: could not .*PostgreSQL/)
     proxy.heal()
     await part.ready
+    // A replica is ready for local writes before it has reached its broker.
+    if (name === 'replica') await until(() => part.health().state !== 'waiting')
     expect(part.health().state).toBe('working')
 
     proxy.refuse()
