@@ -20,10 +20,12 @@ export interface DatabaseBrokerOptions extends StoreQueueOptions {
   readonly log?: Logger | undefined
 }
 
-const Options = withEntries(StoreQueueOptions, {
-  source: v.optional(storedName(100)),
-  log: ownLog,
-} satisfies EntriesOf<Omit<DatabaseBrokerOptions, keyof StoreQueueOptions>>)
+/** A constant would keep the queue in every bundle that imports anything from `holdfast`. */
+const optionsSchema = () =>
+  withEntries(StoreQueueOptions, {
+    source: v.optional(storedName(100)),
+    log: ownLog,
+  } satisfies EntriesOf<Omit<DatabaseBrokerOptions, keyof StoreQueueOptions>>)
 
 /**
  * Returns a broker that keeps events in the queue of another database. Services with separate databases can
@@ -40,7 +42,7 @@ const Options = withEntries(StoreQueueOptions, {
  */
 export function databaseBroker(other: AnyHoldfast, options: DatabaseBrokerOptions = {}): StoreQueue {
   const { store, log } = internalsOf('databaseBroker', other)
-  const resolved = resolveOptions('databaseBroker', Options, options)
+  const resolved = resolveOptions('databaseBroker', optionsSchema(), options)
   const { setMover: _, ...queue } = createQueue(store, {
     ...resolved,
     use: 'broker',
