@@ -27,7 +27,7 @@ const routes = Array.from({ length: Number(process.argv[2]) }, (_, at) => {
   return { name: `${kind}${at}`, table, path, own: `note${at}`, code: codeOf(table, `note${at}`) }
 })
 
-// Each route needs lines of its own, because routes that run the same code are searched only once.
+// Each route needs its own lines, because routes that run the same code are searched only once.
 const sourceOf = ({ name, table, code }) => `export async function ${name}(q, id) {
   const [row] = await q('select * from ${table} where id = $1', id)
   ${code}
